@@ -30,6 +30,7 @@ import Testing
             }
             switch words[1] {
             case "fail": replies = forwarding.finish(number, answers: [], now: now)
+            case "first": replies = forwarding.finish(number, answers: [.gone, .notPrimary], now: now)
             case "unknown": forwarding.finishUnknown(number)
             case "leader": leader = number == 0 ? nil : .init(id: number, term: number)
             case "due": #expect(forwarding.deadline == now, "\(line)", sourceLocation: sourceLocation)
@@ -59,8 +60,8 @@ import Testing
             810 ttl 14
             820 renew 15
             830 keys 16
-            900 due → single 3 [16], batch 4 [14, 15]
-            950 answer 4 → 14 answered, 15 answered
+            900 due → single 3 [16], batch 4 [15], batch 5 [14]
+            950 answer 4 → 15 answered
             960 answer 1 → 11 answered, 12 answered
             """)
     }
@@ -73,7 +74,16 @@ import Testing
             20 keys 11
             30 answer 1 → 11 answered, 11 answered, single 3 [11]
             40 answer 3 → 11 answered, 11 answered
-            2000 due → single 4 [12]
+            250 due → single 4 [12]
+            """)
+    }
+
+    @Test func aRenewalThatTheLeaderHasLeftOverHoldsUpNoNewOne() throws {
+        try check(
+            """
+            0 renew 11 12 → batch 1 [11, 12]
+            600 first 1 → 11 answered
+            650 renew 13 → batch 2 [13], batch 3 [12]
             """)
     }
 
@@ -160,6 +170,19 @@ import Testing
         #expect(try script.play(["b"]) == ["answer renew 7 (renewed(ttl: 20))"])
         try script.play(["pass 1000"])
         #expect(leases(script) == [7])
+    }
+
+    /// Lease 8 is unknown, which only a linearizable read can confirm.
+    @Test(arguments: [([7, 8], [true, false]), ([8], [true])] as [([Int64], [Bool])])
+    func aFollowersGrantedRenewalsDoNotWaitForItsDoubtfulOnes(asked: [Int64], conclusive: [Bool]) throws {
+        let script = try leader()
+        try script.play(["pass 1000"])
+        var answered: [[Bool]] = []
+        let then = LoopAction.calling { (answers: [LeaseAnswer]) in answered.append(answers.map(\.isConclusive)) }
+        script.loop.perform(.renewals(.questions(asked.map { LeaseQuestion(.renewal, $0) }, then: then)))
+        #expect(answered.isEmpty == !asked.contains(7))
+        try script.play(["pass 200"])
+        #expect(answered == [conclusive])
     }
 
     @Test func aRenewalThatCameTooLateDoesNot() throws {

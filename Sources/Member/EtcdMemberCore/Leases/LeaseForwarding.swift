@@ -3,9 +3,9 @@ import EtcdInvariants
 
 /// Takes clients' questions about leases to the leader, and repeats them until one attempt is conclusive or the request times out.
 ///
-/// Questions for the keys of one lease share a request, of which one is under way at a time, since its answer may be megabytes.
-/// No other question waits for the answer to another. They leave in batches, several of which are under way at once; a leader that knows no
-/// batches gets each question by itself. The first conclusive answer wins, however late it comes and whichever attempt it belongs to.
+/// Questions leave in batches, several of which are under way at once; a leader that knows no batches gets each by itself. New renewals
+/// have batches of their own, since the leader answers them at once and may need a round trip for anything else. Questions for the keys
+/// of one lease share a request. The first conclusive answer wins, however late it comes and whichever attempt it belongs to.
 ///
 /// A question that waits is in exactly one place: `unsent`, `retries`, or an attempt that is not superseded. Times are in
 /// milliseconds.
@@ -44,6 +44,8 @@ struct LeaseForwarding<Client> {
         var question: LeaseQuestion
         var client: Client
         var deadline: Int64
+        /// Whether the leader has answered others of its batch, and not this.
+        var isLeftOver = false
     }
 
     private struct Attempt {
@@ -125,6 +127,7 @@ struct LeaseForwarding<Client> {
             if answers.first?.isConclusive == true, !retries.isEmpty { retryAt = now }
         }
         let isAnswered = answers.count == attempt.questions.count
+        let isPartial = answers.contains(where: \.isConclusive)
         var replies: [Reply] = []
         for (position, question) in attempt.questions.enumerated() {
             if isAnswered, answers[position].isConclusive {
@@ -132,6 +135,7 @@ struct LeaseForwarding<Client> {
                 replies.append(
                     Reply(client: done.client, lease: done.question.lease, result: .success(answers[position])))
             } else if !attempt.isSuperseded, waiting[question] != nil {
+                waiting[question]?.isLeftOver = isPartial
                 retries.append(question)
                 retryAt = min(retryAt, now + Self.retryPause)
             }
@@ -174,7 +178,7 @@ struct LeaseForwarding<Client> {
     private mutating func send(now: Int64) -> [Request] {
         guard !unsent.isEmpty, batches.isEmpty || now >= nextBatchAt else { return [] }
         var requests: [Request] = []
-        var batch: [UInt64] = []
+        var (renewals, others): ([UInt64], [UInt64]) = ([], [])
         var forKeys: [Int64: [UInt64]] = [:]
         for number in unsent {
             guard let question = waiting[number]?.question else { continue }
@@ -186,25 +190,30 @@ struct LeaseForwarding<Client> {
                 requests.append(begin([number], isBatch: false, now: now))
                 continue
             }
-            batch.append(number)
-            if batch.count == Self.batchSize {
-                requests.append(begin(batch, isBatch: true, now: now))
-                batch = []
+            if question.kind == .renewal, waiting[number]?.isLeftOver == false {
+                renewals.append(number)
+            } else {
+                others.append(number)
             }
         }
         unsent = []
         for (lease, questions) in forKeys.sorted(by: { $0.value[0] < $1.value[0] }) {
             if let request = beginReport(of: lease, for: questions, now: now) { requests.append(request) }
         }
-        if !batch.isEmpty { requests.append(begin(batch, isBatch: true, now: now)) }
+        for questions in [renewals, others] {
+            for first in stride(from: 0, to: questions.count, by: Self.batchSize) {
+                requests.append(begin(Array(questions[first...].prefix(Self.batchSize)), isBatch: true, now: now))
+            }
+        }
         if let oldest = batches.first { nextBatchAt = now + max(1, (now - oldest.sentAt) / Self.spacing) }
         return requests
     }
 
     private mutating func beginReport(of lease: Int64, for questions: [UInt64], now: Int64) -> Request? {
-        if let last = reports[lease], now < last.sentAt + resendInterval {
+        // An answer may be megabytes, so few are under way.
+        if let last = reports[lease], case let due = last.sentAt + resendInterval / Self.spacing, now < due {
             retries += questions
-            retryAt = min(retryAt, last.sentAt + resendInterval)
+            retryAt = min(retryAt, due)
             return nil
         }
         var request = begin(questions, isBatch: false, now: now)

@@ -78,7 +78,8 @@ struct LeaseRenewals {
         var questions: [LeaseQuestion]
         var answers: [LeaseAnswer]
         var missing: Int
-        var then: LoopAction.Then<[LeaseAnswer]>
+        /// Nil once it has been answered in part.
+        var then: LoopAction.Then<[LeaseAnswer]>?
     }
 
     var clock: LeaseClock
@@ -119,7 +120,12 @@ struct LeaseRenewals {
                 Renewal(lease: questions[$0].lease, caller: nil, reply: .question(call: call, position: $0))
             }, &context)
         let queries = questions.indices.filter { questions[$0].kind != .renewal }
-        guard !queries.isEmpty else { return }
+        guard !queries.isEmpty else {
+            // Granted renewals do not wait for the others, since their TTLs run. Those go on here, and are asked for again.
+            guard let open = calls[call], open.missing < questions.count else { return }
+            calls[call]?.then = nil
+            return context.add(then(open.answers))
+        }
         context.add(
             .read(deadline: context.requestDeadline) { .renewals(.confirmed(call: call, positions: queries, $0)) })
     }
@@ -156,7 +162,7 @@ struct LeaseRenewals {
         calls.values[index].missing -= 1
         guard calls.values[index].missing == 0 else { return }
         let whole = calls.remove(at: index).value
-        context.add(whole.then(whole.answers))
+        if let then = whole.then { context.add(then(whole.answers)) }
     }
 
     // MARK: Renewals
