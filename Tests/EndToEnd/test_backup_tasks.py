@@ -262,33 +262,35 @@ def test_a_follower_whose_mount_hangs_gives_way_to_a_takeover(with_standby, url,
                 follower.kill()
 
 
-def test_a_takeover_passes_a_frozen_connection_and_refuses_a_store_that_hangs_midway(with_standby, directory):
-    """Only the second connection gets a response, and only one."""
+@pytest.mark.parametrize(("store_does", "role_hangs", "is_followed", "code", "text"), [
+    ("nothing", False, False, 1, "has followed"),
+    ("nothing", True, True, 0, "has not responded"),
+    ("refuse the probe", True, True, 1, "--at-index"),
+    ("refuse the probe", False, True, 0, "no progress"),
+    ("list a later file", False, True, 1, "another newest state"),
+])
+def test_a_takeover_goes_on_only_without_a_store_that_is_gone(with_standby, directory, store_does, role_hangs, is_followed, code, text):
+    """The store's first connection is frozen, and it hangs after what it does."""
+    later = b"<Contents><Key>p/000001/log/%020d.zst</Key><Size>1</Size></Contents>" % 1000
+    responses = [(403, b""), (200, b"<ListBucketResult><IsTruncated>false</IsTruncated>%s</ListBucketResult>" % later)]
     with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as stack:
         listener.settimeout(60)
         store = S3Server(directory, listener.getsockname()[1])
-        takeover = stack.enter_context(subprocess.Popen(
-            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", store.url(), "--data-dir", directory / "standby"],
-            stderr=subprocess.PIPE, text=True, env=clean_environment() | store.environment))
-        stack.callback(takeover.kill)
-        healthy = [stack.enter_context(listener.accept()[0]) for _ in range(2)][-1]
-        healthy.recv(1 << 16)
-        listing = b"<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>"
-        healthy.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(listing), listing))
-        said = takeover.communicate(timeout=75)[1]
-    assert takeover.returncode == 1 and "no progress" in said and "--at-index" in said, said
-
-
-@pytest.mark.parametrize("mistake", ["it has followed", "source of its credentials"])
-def test_a_takeover_does_not_take_its_own_mistake_for_a_silent_store(with_standby, directory, mistake):
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        store = S3Server(directory, silent.getsockname()[1])
+        address = f"http://127.0.0.1:{store.port}"
         role = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": "", "AWS_EC2_METADATA_DISABLED": "false",
-                "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://127.0.0.1:{store.port}"}
-        done = subprocess.run(
-            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", store.url(), "--data-dir", directory / "standby"], timeout=60,
-            capture_output=True, text=True, env=clean_environment() | store.environment | (role if "cred" in mistake else {}))
-    assert done.returncode == 1 and mistake in done.stderr and "--at-index" in done.stderr, done.stderr
+                "AWS_EC2_METADATA_SERVICE_ENDPOINT": address}
+        if is_followed:
+            (directory / "standby/standby/source").write_text(f"s3://bucket/p/ at {address}")
+        takeover = stack.enter_context(subprocess.Popen(
+            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", "s3://bucket/p", "--data-dir", directory / "standby"],
+            stderr=subprocess.PIPE, text=True, env=clean_environment() | store.environment | (role if role_hangs else {})))
+        stack.callback(takeover.kill)
+        second = [stack.enter_context(listener.accept()[0]) for _ in range(2)][-1]
+        for status, body in responses[:["nothing", "refuse the probe", "list a later file"].index(store_does)]:
+            second.recv(1 << 16)
+            second.sendall(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body))
+        said = takeover.communicate(timeout=90)[1]
+    assert takeover.returncode == code and text in said, said
 
 
 def test_a_takeover_waits_for_the_lock_until_a_signal(with_standby, url, directory):

@@ -6,6 +6,9 @@ package protocol ObjectStore: AnyObject, Sendable {
     /// Where its requests go, without secrets. Empty for one that only wraps another.
     var location: String { get }
 
+    /// Makes the least request that shows whether anything responds. It needs no credentials, so it may well be refused.
+    func probe() throws(ObjectStoreError)
+
     /// Creates the object unless the name is taken. If it throws, this call has created nothing and never will.
     func create(_ name: String, _ bytes: [UInt8]) throws(ObjectStoreError) -> Creation
 
@@ -83,4 +86,6 @@ package enum ObjectName {
 
 extension ObjectStore {
     package var location: String { "" }
+
+    package func probe() throws(ObjectStoreError) { _ = try list(prefix: "", after: nil, limit: 1) }
 }

@@ -11,35 +11,41 @@ package final class RetryingStore: ObjectStore {
     private let store: any ObjectStore
     private let timeout: Duration
     private let pause: Duration
+    private let isProbed: Bool
     private let warn: @Sendable (ObjectStoreError) -> Void
     private let cancellation = Cancellation()
     private let hasResponded = Atomic(false)
     private let firstServed = Mutex<String?>(nil)
 
     /// `warn` is called at the first failure of each call that is repeated.
+    /// - Parameter isProbed: whether the store is known to be at this address, so that silence is retried from the first call on.
     package init(
-        _ store: any ObjectStore, timeout: Duration = defaultTimeout, pause: Duration = .seconds(2),
+        _ store: any ObjectStore, timeout: Duration = defaultTimeout, pause: Duration = .seconds(2), isProbed: Bool = false,
         warn: @escaping @Sendable (ObjectStoreError) -> Void
     ) {
         (self.store, self.timeout, self.pause, self.warn) = (store, timeout, pause, warn)
+        self.isProbed = isProbed
     }
 
     /// Only the caller knows whether a write can be repeated, so it must ask for that.
     package func repeating<Value>(_ call: () throws -> Value) throws(ObjectStoreError) -> Value {
         var failingSince: ContinuousClock.Instant?
-        var servedOthers = false
+        var (servedOthers, isSilent) = (false, true)
         while true {
             do {
                 let value = try call()
                 hasResponded.store(true, ordering: .relaxed)
                 return value
             } catch {
-                let failure = error as? ObjectStoreError ?? ObjectStoreError(.permanent, "\(error)")
-                if failure.isOutage { hasResponded.store(true, ordering: .relaxed) }
+                var failure = error as? ObjectStoreError ?? ObjectStoreError(.permanent, "\(error)")
+                isSilent = isSilent && failure.isSilence
+                failure.isSilence = isSilent
+                if failure.isOutage || isProbed && failure.isSilence { hasResponded.store(true, ordering: .relaxed) }
                 let since = failingSince ?? .now
                 guard failure.kind != .cancelled, hasResponded.load(ordering: .relaxed) else { throw failure }
                 guard since.duration(to: .now) < timeout else {
-                    throw servesOthers() ? ObjectStoreError(.permanent, failure.description) : failure
+                    if servesOthers() { failure.kind = .permanent }
+                    throw failure
                 }
                 // It takes two refusals, since the store may have come back just after the first.
                 let servedBefore = exchange(&servedOthers, with: failure.kind == .permanent && servesOthers())

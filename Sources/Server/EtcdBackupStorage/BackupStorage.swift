@@ -62,11 +62,12 @@ extension BackupArchive {
         return { try BackupArchive(url: url, keyFile: keyFile, access: .write, sparing: spared) }
     }
 
-    /// The same backup, whose reads and kept moments outlast a store that fails for `seconds`, or else for minutes.
+    /// The same backup, whose reads and kept moments outlast a store that fails for minutes, or for the `seconds` of a takeover,
+    /// which has probed it.
     package func retrying(seconds: Int? = nil, warn: @escaping @Sendable (String) -> Void) -> BackupArchive {
         let timeout = seconds.map { Duration.seconds($0) } ?? RetryingStore.defaultTimeout
         let text = seconds.map { "\($0) seconds" } ?? "\(timeout.components.seconds / 60) minutes"
-        let retrying = RetryingStore(store, timeout: timeout) { warn("\($0); retrying for \(text)") }
+        let retrying = RetryingStore(store, timeout: timeout, isProbed: seconds != nil) { warn("\($0); retrying for \(text)") }
         var archive = BackupArchive(store: retrying, codec: codec)
         archive.repeating = { write in try retrying.repeating(write) }
         return archive

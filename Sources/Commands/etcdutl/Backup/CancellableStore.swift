@@ -43,7 +43,11 @@ final class CancellableStore: ObjectStore {
             }
             guard let timeout, !isCancelled.isSet else { throw ObjectStoreError.cancelled }
             cancel()
-            throw ObjectStoreError(.transient, "the store has made no progress for \(timeout) seconds")
+            // A call that can be cancelled returns at once, and tells whether it was the store that hung.
+            var isSilence = !hasReturned.wait(milliseconds: 1_000)
+            if !isSilence, case .failure(let error as ObjectStoreError) = call.result { isSilence = error.isSilence }
+            throw ObjectStoreError(
+                .transient, "a request to the store or for its credentials has made no progress for \(timeout) seconds", isSilence: isSilence)
         } catch {
             throw error as? ObjectStoreError ?? ObjectStoreError(.transient, "\(error)")
         }

@@ -165,16 +165,17 @@ extension RestoreBackup {
             try reserve.check(adding: 0)
         }
         do {
-            if standby.replay != nil { try awaitStore(check: check) }
+            if standby.replay != nil { try StoreProbe(plainStore).wait(or: interrupted, check: check) }
             try standby.catchUp(surveys: true)
         } catch let error where !(error is StandbyFailure) && standby.replay != nil {
             try check()
             endProgress()
             // The operator can mend all else, and would otherwise lose writes that the backup has.
-            let isFinal = error is StoreProbe.Silence && !standby.findings.isBehind
+            let isGone = showsThatStoreIsGone(error)
+            let isFinal = isGone && !standby.findings.isBehind
             let hasRival = standby.findings.hasRival && line == nil
             let isMistake = standby.missesItsLine || hasRival || !isFinal
-            if error is StoreProbe.Silence, isMistake {
+            if isGone, isMistake {
                 complain(
                     "when the standby last saw the backup, it had \(hasRival ? "another history" : "another newest state")"
                 )
@@ -206,14 +207,11 @@ extension RestoreBackup {
     }
 
     /// Silence says nothing where the follower has not found the backup. A standby of an earlier release has no record of that.
-    private func awaitStore(check: () throws -> Void) throws {
-        do {
-            try StoreProbe(plainStore).wait(or: interrupted, check: check)
-        } catch let silence as StoreProbe.Silence {
-            guard let followed = source.read().map({ String(decoding: $0, as: UTF8.self) }),
-                followed != plainStore.location
-            else { throw silence }
-            throw CommandFailure(.error, "it has followed \(followed), not \(plainStore.location), and \(silence)")
-        }
+    private func showsThatStoreIsGone(_ error: any Error) -> Bool {
+        guard (error as? ObjectStoreError)?.isSilence == true else { return false }
+        guard let followed = source.read().map({ String(decoding: $0, as: UTF8.self) }), followed != plainStore.location
+        else { return true }
+        complain("the standby has followed \(followed), not \(plainStore.location)")
+        return false
     }
 }

@@ -1,19 +1,9 @@
-import EtcdCommandLine
 import EtcdObjectStore
 import EtcdThreads
 import Synchronization
 
 /// Finds out whether the store has gone with the old cluster. Its own retries would take minutes.
 final class StoreProbe: Sendable {
-    /// The store was asked, and has not served.
-    struct Silence: Error, CustomStringConvertible {
-        var reason: ObjectStoreError?
-
-        var description: String {
-            "the store has not responded within \(timeout) seconds" + (reason.map { " (\($0))" } ?? "")
-        }
-    }
-
     /// The seconds after each request until another joins it, at the name's next address. More would overload a slow store.
     private static let waits = [4, 2, 2, 2]
     static let timeout = waits.reduce(0, +)
@@ -36,15 +26,17 @@ final class StoreProbe: Sendable {
         }
         // A cancelled request tells how far it had come.
         store.cancel()
-        guard isDecided.wait(milliseconds: 2 * Self.pause) else { throw Silence(reason: lastFailure.withLock { $0 }) }
-        throw CommandFailure(.error, "the store or the source of its credentials is slow or throttling; try again")
+        let isSilence = !isDecided.wait(milliseconds: 2 * Self.pause)
+        let reason = lastFailure.withLock { $0 }.map { " (\($0))" } ?? ""
+        throw ObjectStoreError(
+            .transient, isSilence ? "the store has not responded within \(Self.timeout) seconds\(reason)" : "the store is throttling; try again",
+            isSilence: isSilence)
     }
 
     @Sendable private func ask() {
         repeat {
             do throws(ObjectStoreError) {
-                // After the store's own files, which would take a second request.
-                _ = try store.list(prefix: "", after: "0", limit: 1)
+                try store.probe()
                 isDecided.set()
             } catch {
                 guard error.isSilence else { return isDecided.set() }

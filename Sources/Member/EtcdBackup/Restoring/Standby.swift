@@ -99,11 +99,7 @@ package final class Standby {
     package func catchUp(surveys: Bool) throws {
         if !surveys, following != nil || attempt?.bases.isEmpty == false { return try takeNextFiles() }
         // After a start, the names may be all that a failing store gives.
-        if following == nil, let index = replay?.moment.index,
-            try archive.list(lineNumber).files.logs.last?.first ?? 0 > index
-        {
-            try note { $0.isBehind = true }
-        }
+        if following == nil, try namesShowLaterChanges() { try note { $0.isBehind = true } }
         let catalog = try BackupCatalog(archive)
         try note { $0.highestRevision = max($0.highestRevision, catalog.highestRevision) }
         missesItsLine = !catalog.lines.contains { isOwn($0) && !$0.isUnreadable }
@@ -128,6 +124,14 @@ package final class Standby {
             try note { $0.isBehind = false }
         }
         if let doubt = succession.doubt { throw doubt }
+    }
+
+    private func namesShowLaterChanges() throws -> Bool {
+        guard let index = replay?.moment.index else { return false }
+        let files = try archive.list(lineNumber).files
+        let reached = files.logs.map(\.first) + files.merged.map(\.last) + files.bases.map(\.index)
+        if reached.contains(where: { $0 > index }) { return true }
+        return try archive.lineNumbers().contains { try $0 > lineNumber && !findings.lines.contains($0) && !archive.list($0).files.hasExpired }
     }
 
     private func noteHistory(in catalog: BackupCatalog) throws {

@@ -8,7 +8,7 @@ extension ObjectStoreError {
             .contains(code)
         return ObjectStoreError(
             needsSomebody ? .permanent : .transient, "cannot \(action) \(path): \(String(cString: strerror(code)))",
-            isSilence: [EIO, ESTALE, ETIMEDOUT, ENOTCONN, EHOSTDOWN, EHOSTUNREACH].contains(code))
+            isSilence: !needsSomebody && ![ENOENT, EMFILE, ENFILE, ENOMEM].contains(code))
     }
 }
 

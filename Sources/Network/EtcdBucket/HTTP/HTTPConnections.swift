@@ -21,17 +21,17 @@ struct HTTPFailure: Error {
         } else if let refusal = cause as? TunnelRefusal {
             error = ObjectStoreError(
                 [403, 407].contains(refusal.status) ? .permanent : .transient,
-                "\(refusal); check HTTPS_PROXY and NO_PROXY", isSilence: (502...504).contains(refusal.status))
+                "\(refusal); check HTTPS_PROXY and NO_PROXY", isSilence: refusal.status >= 500)
         } else if let failure = ClientTLS.Failure(cause) {
             // A connection that is cut during the handshake is a TLS error, too.
             let isSetting = cause is TLSError || failure.description.contains("x509")
             error = ObjectStoreError(
                 isSetting ? .permanent : .transient,
                 "\(endpoint.authority): \(failure)" + (isSetting ? "; check the endpoint and AWS_CA_BUNDLE" : ""),
-                isSilence: failure.description.contains("EOF"))
+                isSilence: !isSetting)
         } else {
             error = ObjectStoreError(
-                .transient, "\(endpoint.authority): \(Self.reason(cause))", isSilence: !(cause is HTTPParserError))
+                .transient, "\(endpoint.authority): \(Self.reason(cause))", isSilence: true)
         }
     }
 

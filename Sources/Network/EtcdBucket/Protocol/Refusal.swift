@@ -111,10 +111,9 @@ struct Refusal: Sendable {
             isOutage: isTransient, isSilence: isDown)
     }
 
-    /// Throttling is not among these: it comes from a store that serves.
+    /// Throttling comes from a store that serves. MinIO's `SlowDownRead` does not: it has lost its quorum.
     private var isDown: Bool {
-        [500, 502, 503, 504].contains(status)
-            && ["", "InternalError", "ServiceUnavailable", "XMinioServerNotInitialized"].contains(code)
+        status >= 500 && isTransient && !["SlowDown", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequests"].contains(code)
     }
 
     /// Whether it only says that the object exists, or does not.

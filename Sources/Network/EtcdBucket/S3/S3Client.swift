@@ -25,6 +25,8 @@ struct S3Request {
     var root: String?
     /// Whether the caller reads the body.
     var isStreamed = false
+    /// If not, any response but a server error counts as a success.
+    var isSigned = true
 }
 
 struct S3Reply {
@@ -136,9 +138,9 @@ final class S3Client: Sendable {
         _ request: S3Request, bodyHash: String, region: String, time: Int64, isRepeated: Bool,
         _ cancellation: Cancellation
     ) throws(S3Failure) -> S3Reply {
-        let keys: Credentials
+        let keys: Credentials?
         do {
-            keys = try credentials.current(http, cancellation)
+            keys = request.isSigned ? try credentials.current(http, cancellation) : nil
         } catch {
             var failure = S3Failure(error: error)
             failure.error.isSilence = false
@@ -147,9 +149,10 @@ final class S3Client: Sendable {
         let endpoint = credentials.settings.endpoint(bucket: bucket, region: region)
         let isBucket = request.key.isEmpty && !endpoint.path.isEmpty
         let path = endpoint.path + (isBucket ? "" : "/" + URLText.escaped(request.key.utf8, keeping: "/"))
-        let signed = Signature(credentials: keys, region: region, time: time).sign(
+        let unsigned = request.headers.merging(["host": endpoint.authority]) { $1 }
+        let signed = keys.map { Signature(credentials: $0, region: region, time: time).sign(
             method: request.method.rawValue, escapedPath: path, query: request.query,
-            headers: request.headers.merging(["host": endpoint.authority]) { $1 }, bodyHash: bodyHash)
+            headers: unsigned, bodyHash: bodyHash) } ?? unsigned
         var headers = HTTPHeaders(signed.map { ($0.key, $0.value) } + [("user-agent", "swift-etcd")])
         if [.PUT, .POST].contains(request.method) {
             headers.add(name: "content-length", value: "\(request.body.count)")
@@ -158,16 +161,14 @@ final class S3Client: Sendable {
         let head = HTTPRequestHead(version: .http1_1, method: request.method, uri: uri, headers: headers)
         let subject = "\(request.method.rawValue) \(url(request.key))"
         let (response, body): (HTTPResponse, [UInt8])
-        var hasResponded = false
         do {
             response = try http.send(
                 head, body: request.body, to: endpoint, isRepeated: isRepeated, cancellation: cancellation)
-            hasResponded = true
+            if !request.isSigned, response.status < 500 { return S3Reply(response: response) }
             if request.isStreamed, (200..<300).contains(response.status) { return S3Reply(response: response) }
             body = try response.document()
         } catch {
             var failure = S3Failure(error: error.error, mayHaveApplied: error.mayHaveArrived)
-            if hasResponded { failure.error.isSilence = false }
             if failure.error.kind != .cancelled { failure.error.description = "\(subject): \(failure.error)" }
             throw failure
         }
@@ -181,7 +182,7 @@ final class S3Client: Sendable {
                 throw S3Failure(error: ObjectStoreError(.transient, "\(subject): \(reason)"), mayHaveApplied: true)
             }
         }
-        let refusal = Refusal(status: response.status, headers: response.headers, body: body, secrets: keys.secrets)
+        let refusal = Refusal(status: response.status, headers: response.headers, body: body, secrets: keys?.secrets ?? [])
         throw S3Failure(
             error: refusal.error(subject, permission: request.permission), refusal: refusal,
             mayHaveApplied: refusal.mayHaveApplied)

@@ -58,7 +58,7 @@ final class S3Download: ByteSource {
             client.leaveServer()
             if failure.kind == .cancelled { throw failure }
         }
-        throw ObjectStoreError(failure.kind, "GET \(client.url(request.key)): \(failure)")
+        throw ObjectStoreError(failure.kind, "GET \(client.url(request.key)): \(failure)", isSilence: failure.isSilence)
     }
 
     private func resume() throws(ObjectStoreError) -> HTTPResponse {
