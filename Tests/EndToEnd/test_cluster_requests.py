@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import metrics
 from harness.api import Failure, in_parallel
 from harness.cluster import GO, OURS, Cluster, ClusterMember
 from harness.etcdctl import Session
@@ -324,3 +325,22 @@ def test_a_member_that_stops_finishes_its_calls(cluster_with):
         assert (response.status, response.getheader("connection")) == (200, "close")
         assert call.result().key == b"b/3"
     assert member.process.wait(30) == -signal.SIGTERM
+
+
+@pytest.mark.ours_only
+def test_a_lease_is_renewed_again_when_its_response_has_waited_for_another(cluster_with):
+    """That a lease is unknown takes a linearizable read, and a stream's responses keep their order."""
+    leader = cluster_with(OURS, OURS, OURS).leader()
+    lease, stream = leader.ask("Lease.LeaseGrant", TTL=600).ID, leader.client.stream("Lease.LeaseKeepAlive")
+    asked = 0
+
+    def is_renewed_again() -> bool:
+        nonlocal asked
+        for one in [1, lease] * 50:
+            stream.send(ID=one)
+        assert [stream.next().TTL for _ in range(100)] == [0, 600] * 50
+        asked += 50
+        return metrics.scrape(f"http://{leader.endpoint}")["etcd_debugging_lease_renewed_total"].value() > asked
+
+    wait_until(is_renewed_again, "more renewals than were asked for")
+    stream.close()

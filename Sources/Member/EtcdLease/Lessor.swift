@@ -169,7 +169,10 @@ package final class Lessor {
         changing.withLock { _ in slots[id].map { Array(rows[Int($0)].keys) } ?? [] }
     }
 
-    /// Their number, on any thread.
+    /// Whether the lease exists, on any thread.
+    package func isKnown(_ id: Int64) -> Bool { changing.withLock { _ in slots[id] != nil } }
+
+    /// The number of its keys, on any thread.
     package func keyCount(of id: Int64) -> Int {
         changing.withLock { _ in slots[id].map { rows[Int($0)].keys.count } ?? 0 }
     }

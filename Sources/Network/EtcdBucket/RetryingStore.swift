@@ -20,7 +20,8 @@ package final class RetryingStore: ObjectStore {
     /// `warn` is called at the first failure of each call that is repeated.
     /// - Parameter isProbed: whether the store is known to be at this address, so that silence is retried from the first call on.
     package init(
-        _ store: any ObjectStore, timeout: Duration = defaultTimeout, pause: Duration = .seconds(2), isProbed: Bool = false,
+        _ store: any ObjectStore, timeout: Duration = defaultTimeout, pause: Duration = .seconds(2),
+        isProbed: Bool = false,
         warn: @escaping @Sendable (ObjectStoreError) -> Void
     ) {
         (self.store, self.timeout, self.pause, self.warn) = (store, timeout, pause, warn)

@@ -67,7 +67,9 @@ extension BackupArchive {
     package func retrying(seconds: Int? = nil, warn: @escaping @Sendable (String) -> Void) -> BackupArchive {
         let timeout = seconds.map { Duration.seconds($0) } ?? RetryingStore.defaultTimeout
         let text = seconds.map { "\($0) seconds" } ?? "\(timeout.components.seconds / 60) minutes"
-        let retrying = RetryingStore(store, timeout: timeout, isProbed: seconds != nil) { warn("\($0); retrying for \(text)") }
+        let retrying = RetryingStore(store, timeout: timeout, isProbed: seconds != nil) {
+            warn("\($0); retrying for \(text)")
+        }
         var archive = BackupArchive(store: retrying, codec: codec)
         archive.repeating = { write in try retrying.repeating(write) }
         return archive

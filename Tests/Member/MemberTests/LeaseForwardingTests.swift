@@ -23,7 +23,9 @@ import Testing
             let answers: [Substring: LeaseAnswer] = ["answer": .gone, "notPrimary": .notPrimary]
             var replies: [Forwarding.Reply] = []
             if let kind = kinds[words[1]] {
-                for lease in numbers { forwarding.add(LeaseQuestion(kind, lease), for: lease, now: now) }
+                for lease in numbers {
+                    forwarding.add(LeaseQuestion(kind, lease), isKnown: lease != 404, for: lease, now: now)
+                }
             } else if let answer = answers[words[1]] {
                 replies = forwarding.finish(
                     number, answers: Array(repeating: answer, count: sizes[number] ?? 0), now: now)
@@ -78,12 +80,12 @@ import Testing
             """)
     }
 
-    @Test func aRenewalThatTheLeaderHasLeftOverHoldsUpNoNewOne() throws {
+    @Test func aRenewalThatIsLeftOverOrOfAnUnknownLeaseHoldsUpNoOther() throws {
         try check(
             """
             0 renew 11 12 → batch 1 [11, 12]
             600 first 1 → 11 answered
-            650 renew 13 → batch 2 [13], batch 3 [12]
+            650 renew 13 404 → batch 2 [13], batch 3 [404, 12]
             """)
     }
 

@@ -58,7 +58,8 @@ struct S3FailureTests {
         let table: [(Step, Bool)] = [
             (.drop, true), (.respond(502), true), (error(503, "ServiceUnavailable"), true),
             (error(503, "SlowDown"), false),
-            (.respond(429), false), (.respond(200, "<html/>"), false), (.cut(200, "<", ["content-length": "9"]), true), (.respond(521), true), (error(503, "SlowDownRead"), true),
+            (.respond(429), false), (.respond(200, "<html/>"), false), (.cut(200, "<", ["content-length": "9"]), true),
+            (.respond(521), true), (error(503, "SlowDownRead"), true),
         ]
         for (first, isSilence) in table {
             try await play([first, .respond(504), .respond(504), .respond(504)]) { store, _ in

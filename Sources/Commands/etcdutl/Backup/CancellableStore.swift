@@ -47,7 +47,8 @@ final class CancellableStore: ObjectStore {
             var isSilence = !hasReturned.wait(milliseconds: 1_000)
             if !isSilence, case .failure(let error as ObjectStoreError) = call.result { isSilence = error.isSilence }
             throw ObjectStoreError(
-                .transient, "a request to the store or for its credentials has made no progress for \(timeout) seconds", isSilence: isSilence)
+                .transient, "a request to the store or for its credentials has made no progress for \(timeout) seconds",
+                isSilence: isSilence)
         } catch {
             throw error as? ObjectStoreError ?? ObjectStoreError(.transient, "\(error)")
         }

@@ -29,7 +29,10 @@ final class StoreProbe: Sendable {
         let isSilence = !isDecided.wait(milliseconds: 2 * Self.pause)
         let reason = lastFailure.withLock { $0 }.map { " (\($0))" } ?? ""
         throw ObjectStoreError(
-            .transient, isSilence ? "the store has not responded within \(Self.timeout) seconds\(reason)" : "the store is throttling; try again",
+            .transient,
+            isSilence
+                ? "the store has not responded within \(Self.timeout) seconds\(reason)"
+                : "the store is throttling; try again",
             isSilence: isSilence)
     }
 

@@ -131,7 +131,9 @@ package final class Standby {
         let files = try archive.list(lineNumber).files
         let reached = files.logs.map(\.first) + files.merged.map(\.last) + files.bases.map(\.index)
         if reached.contains(where: { $0 > index }) { return true }
-        return try archive.lineNumbers().contains { try $0 > lineNumber && !findings.lines.contains($0) && !archive.list($0).files.hasExpired }
+        return try archive.lineNumbers().contains {
+            try $0 > lineNumber && !findings.lines.contains($0) && !archive.list($0).files.hasExpired
+        }
     }
 
     private func noteHistory(in catalog: BackupCatalog) throws {

@@ -78,7 +78,9 @@ struct LeaseCalls {
                     invariantFailure("a renewal is forwarded a second time")
                 }
                 let client = Client.renewal(origin: origin, ticket: ticket)
-                forwarding.add(LeaseQuestion(.renewal, renewal.lease), for: client, now: now)
+                forwarding.add(
+                    LeaseQuestion(.renewal, renewal.lease), isKnown: core.applier.lessor.isKnown(renewal.lease),
+                    for: client, now: now)
             }
         case .forwarded(let number, .leases(nil)): forwarding.finishUnknown(number)
         case .forwarded(let number, let outcome):

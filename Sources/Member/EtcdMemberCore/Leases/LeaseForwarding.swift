@@ -3,8 +3,8 @@ import EtcdInvariants
 
 /// Takes clients' questions about leases to the leader, and repeats them until one attempt is conclusive or the request times out.
 ///
-/// Questions leave in batches, several of which are under way at once; a leader that knows no batches gets each by itself. New renewals
-/// have batches of their own, since the leader answers them at once and may need a round trip for anything else. Questions for the keys
+/// Questions leave in batches, several of which are under way at once; a leader that knows no batches gets each by itself. Renewals of
+/// known leases have batches of their own, since the leader answers them at once and may need a round trip for anything else. Questions for the keys
 /// of one lease share a request. The first conclusive answer wins, however late it comes and whichever attempt it belongs to.
 ///
 /// A question that waits is in exactly one place: `unsent`, `retries`, or an attempt that is not superseded. Times are in
@@ -44,8 +44,8 @@ struct LeaseForwarding<Client> {
         var question: LeaseQuestion
         var client: Client
         var deadline: Int64
-        /// Whether the leader has answered others of its batch, and not this.
-        var isLeftOver = false
+        /// Whether the leader will probably need a linearizable read for it.
+        var needsRead: Bool
     }
 
     private struct Attempt {
@@ -92,8 +92,11 @@ struct LeaseForwarding<Client> {
         return next
     }
 
-    mutating func add(_ question: LeaseQuestion, for client: Client, now: Int64) {
-        waiting[numbers.upperBound] = Waiting(question: question, client: client, deadline: now + timeout)
+    /// - Parameter isKnown: whether this member has the lease.
+    mutating func add(_ question: LeaseQuestion, isKnown: Bool = true, for client: Client, now: Int64) {
+        waiting[numbers.upperBound] = Waiting(
+            question: question, client: client, deadline: now + timeout,
+            needsRead: question.kind != .renewal || !isKnown)
         unsent.append(numbers.upperBound)
         numbers = numbers.lowerBound..<numbers.upperBound + 1
     }
@@ -135,7 +138,7 @@ struct LeaseForwarding<Client> {
                 replies.append(
                     Reply(client: done.client, lease: done.question.lease, result: .success(answers[position])))
             } else if !attempt.isSuperseded, waiting[question] != nil {
-                waiting[question]?.isLeftOver = isPartial
+                if isPartial { waiting[question]?.needsRead = true }
                 retries.append(question)
                 retryAt = min(retryAt, now + Self.retryPause)
             }
@@ -190,7 +193,7 @@ struct LeaseForwarding<Client> {
                 requests.append(begin([number], isBatch: false, now: now))
                 continue
             }
-            if question.kind == .renewal, waiting[number]?.isLeftOver == false {
+            if waiting[number]?.needsRead == false {
                 renewals.append(number)
             } else {
                 others.append(number)

@@ -122,7 +122,9 @@ struct LeaseRenewals {
         let queries = questions.indices.filter { questions[$0].kind != .renewal }
         guard !queries.isEmpty else {
             // Granted renewals do not wait for the others, since their TTLs run. Those go on here, and are asked for again.
-            guard let open = calls[call], open.missing < questions.count else { return }
+            guard let open = calls[call],
+                open.answers.contains(where: { if case .renewed = $0 { true } else { false } })
+            else { return }
             calls[call]?.then = nil
             return context.add(then(open.answers))
         }

@@ -113,7 +113,9 @@ struct Refusal: Sendable {
 
     /// Throttling comes from a store that serves. MinIO's `SlowDownRead` does not: it has lost its quorum.
     private var isDown: Bool {
-        status >= 500 && isTransient && !["SlowDown", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequests"].contains(code)
+        status >= 500 && isTransient
+            && !["SlowDown", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequests"].contains(
+                code)
     }
 
     /// Whether it only says that the object exists, or does not.

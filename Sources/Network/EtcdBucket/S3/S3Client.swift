@@ -150,9 +150,12 @@ final class S3Client: Sendable {
         let isBucket = request.key.isEmpty && !endpoint.path.isEmpty
         let path = endpoint.path + (isBucket ? "" : "/" + URLText.escaped(request.key.utf8, keeping: "/"))
         let unsigned = request.headers.merging(["host": endpoint.authority]) { $1 }
-        let signed = keys.map { Signature(credentials: $0, region: region, time: time).sign(
-            method: request.method.rawValue, escapedPath: path, query: request.query,
-            headers: unsigned, bodyHash: bodyHash) } ?? unsigned
+        let signed =
+            keys.map {
+                Signature(credentials: $0, region: region, time: time).sign(
+                    method: request.method.rawValue, escapedPath: path, query: request.query,
+                    headers: unsigned, bodyHash: bodyHash)
+            } ?? unsigned
         var headers = HTTPHeaders(signed.map { ($0.key, $0.value) } + [("user-agent", "swift-etcd")])
         if [.PUT, .POST].contains(request.method) {
             headers.add(name: "content-length", value: "\(request.body.count)")
@@ -182,7 +185,8 @@ final class S3Client: Sendable {
                 throw S3Failure(error: ObjectStoreError(.transient, "\(subject): \(reason)"), mayHaveApplied: true)
             }
         }
-        let refusal = Refusal(status: response.status, headers: response.headers, body: body, secrets: keys?.secrets ?? [])
+        let refusal = Refusal(
+            status: response.status, headers: response.headers, body: body, secrets: keys?.secrets ?? [])
         throw S3Failure(
             error: refusal.error(subject, permission: request.permission), refusal: refusal,
             mayHaveApplied: refusal.mayHaveApplied)

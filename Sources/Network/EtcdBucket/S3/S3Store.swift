@@ -84,7 +84,8 @@ final class S3Store: ObjectStore {
 
     func probe() throws(ObjectStoreError) {
         let request = S3Request(
-            method: .GET, key: "", permission: "s3:ListBucket", query: ["list-type": "2", "max-keys": "1", "prefix": prefix],
+            method: .GET, key: "", permission: "s3:ListBucket",
+            query: ["list-type": "2", "max-keys": "1", "prefix": prefix],
             isSigned: false)
         do { _ = try client.perform(request) } catch { throw error.error }
     }

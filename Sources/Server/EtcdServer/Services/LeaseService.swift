@@ -124,7 +124,7 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     private let authority: Authority
     private var isOver = false
     /// One for each renewal that is not answered yet. Responses keep the order of the requests, as etcd's do.
-    private var replies = CircularBuffer<Result<[UInt8], EtcdError>?>()
+    private var replies = CircularBuffer<(lease: Int64, caller: Caller?, reply: Result<[UInt8], EtcdError>?)>()
     private var answered = 0
     private var waiting: Int { replies.count }
     private var isHalfClosed = false
@@ -148,7 +148,7 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
             return finish(Status(error))
         }
         batcher.renew(lease, for: caller, on: self, position: answered + waiting)
-        replies.append(nil)
+        replies.append((lease, caller, nil))
         if !call.isWritable || waiting >= Self.waitingLimit { call.pauseReading() }
     }
 
@@ -175,8 +175,10 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     /// Takes the response to the renewal at `position` among all of this stream. On the stream's event loop.
     func deliver(_ reply: Result<[UInt8], EtcdError>, position: Int) {
         guard !isOver else { return }
-        replies[offset: position - answered] = reply
-        while !isOver, case let next?? = replies.first {
+        replies[offset: position - answered].reply = reply
+        while !isOver, case (let lease, let caller, let next?)? = replies.first {
+            // The TTL has been running while this waited for an earlier response. etcd would renew the lease only now.
+            if answered > position, case .success = next { batcher.renew(lease, for: caller, on: self, position: nil) }
             replies.removeFirst()
             answered += 1
             switch next {

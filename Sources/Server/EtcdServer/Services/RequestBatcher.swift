@@ -35,7 +35,7 @@ final class RequestBatcher: @unchecked Sendable {
     private let needs: RequestBatchers.Needs
     private var calls = Tickets<WaitingCall>()
     private var readers = Tickets<[Read]>()
-    private var renewing = Tickets<(stream: LeaseKeepAliveStream, position: Int)>()
+    private var renewing = Tickets<(stream: LeaseKeepAliveStream, position: Int?)>()
     /// The proposals of this turn so far.
     private var proposals: [MemberLoop.Proposal] = []
     private var proposalsArrival: Int64 = 0
@@ -97,7 +97,8 @@ final class RequestBatcher: @unchecked Sendable {
     }
 
     /// Renews `lease` for `caller`, who is nil while permissions are not checked.
-    func renew(_ lease: Int64, for caller: Caller?, on stream: LeaseKeepAliveStream, position: Int) {
+    /// Without a `position` among those of its stream, it gets no response.
+    func renew(_ lease: Int64, for caller: Caller?, on stream: LeaseKeepAliveStream, position: Int?) {
         let ticket = renewing.add((stream, position))
         renewals.append(Renewal(lease: lease, caller: caller, reply: .client(origin: origin, ticket: ticket)))
     }
@@ -182,8 +183,9 @@ final class RequestBatcher: @unchecked Sendable {
                     case .refused(let error), .failed(let error): .failure(error)
                     }
                 let (stream, position) = renewing.take(answer.ticket)
-                stream.deliver(reply, position: position)
+                if let position { stream.deliver(reply, position: position) }
             }
+            if !renewals.isEmpty { flush() }
         }
     }
 }
