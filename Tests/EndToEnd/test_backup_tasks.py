@@ -272,7 +272,8 @@ def test_a_follower_whose_mount_hangs_gives_way_to_a_takeover(with_standby, url,
 def test_a_takeover_goes_on_only_without_a_store_that_is_gone(with_standby, directory, store_does, role_hangs, is_followed, code, text):
     """The store's first connection is frozen, and it hangs after what it does."""
     later = b"<Contents><Key>p/000001/log/%020d.zst</Key><Size>1</Size></Contents>" % 1000
-    responses = [(403, b""), (200, b"<ListBucketResult><IsTruncated>false</IsTruncated>%s</ListBucketResult>" % later)]
+    more = b"<IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken>"
+    responses = [(403, b""), (200, b"<ListBucketResult>%s%s</ListBucketResult>" % (more, later))]
     with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as stack:
         listener.settimeout(60)
         store = S3Server(directory, listener.getsockname()[1])
@@ -291,6 +292,13 @@ def test_a_takeover_goes_on_only_without_a_store_that_is_gone(with_standby, dire
             second.sendall(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body))
         said = takeover.communicate(timeout=90)[1]
     assert takeover.returncode == code and text in said, said
+
+
+def test_a_takeover_that_cannot_open_its_store_names_the_flag_that_needs_none(with_standby, url, directory):
+    restore = ["backup", "restore", url, "--key-file", directory / "missing", "--data-dir", directory / "standby"]
+    refused = utl(*restore)
+    assert refused.returncode == 1 and "key file" in refused.stderr
+    assert "at revision 2 " in utl(*restore, *refused.stderr.split()[-2:]).stdout
 
 
 def test_a_takeover_waits_for_the_lock_until_a_signal(with_standby, url, directory):

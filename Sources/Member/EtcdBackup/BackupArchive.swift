@@ -66,6 +66,8 @@ package struct BackupArchive: Sendable {
     var root: any ObjectStore
     /// Carries out a write that may be repeated. A command repeats it while the store fails; a member has its own pauses.
     package var repeating: @Sendable (_ write: () throws -> Void) throws -> Void = { try $0() }
+    /// Gets each page of names as it arrives.
+    var didList: @Sendable (ObjectPage) throws -> Void = { _ in }
 
     package init(store: any ObjectStore, codec: any BackupCodec) {
         self.store = store
@@ -75,6 +77,12 @@ package struct BackupArchive: Sendable {
 
     // MARK: Listing
 
+    private func page(prefix: String, after: String?, limit: Int) throws -> ObjectPage {
+        let page = try store.list(prefix: prefix, after: after, limit: limit)
+        try didList(page)
+        return page
+    }
+
     /// The numbers of the lines from `first` on, in order.
     package func lineNumbers(from first: Int = 1) throws -> [Int] {
         var numbers: [Int] = []
@@ -82,7 +90,7 @@ package struct BackupArchive: Sendable {
         var limit = 1
         while true {
             // Names of lines begin with a digit, and ":" follows those.
-            let page = try store.list(prefix: "", after: after, limit: limit).objects.map(\.name)
+            let page = try self.page(prefix: "", after: after, limit: limit).objects.map(\.name)
             let names = page.prefix { $0.utf8.lexicographicallyPrecedes(":".utf8) }
             for number in names.compactMap(BackupLine.number) where number != numbers.last { numbers.append(number) }
             guard let name = names.last, names.count == page.count else { return numbers }
@@ -98,7 +106,7 @@ package struct BackupArchive: Sendable {
         let folder = BackupLine.folder(number)
         var (files, suffix, after) = (LineFiles(), "", after)
         while true {
-            let page = try store.list(prefix: folder + part, after: after, limit: ObjectPage.limit)
+            let page = try self.page(prefix: folder + part, after: after, limit: ObjectPage.limit)
             for object in page.objects {
                 guard let found = BackupFile.parse(object.name.dropFirst(folder.count)) else { continue }
                 files.sizes[found.file] = object.size

@@ -95,7 +95,13 @@ struct RestoreBackup {
             throw CommandFailure(
                 .badArguments, "a standby has only the newest state; restore --kept to another directory")
         }
-        let plain = try BackupCommands.archive(invocation)
+        let plain: BackupArchive
+        do {
+            plain = try BackupCommands.archive(invocation)
+        } catch  where isStandby && !invocation[Self.follow] {
+            // A takeover with --at-index needs neither credentials nor a key.
+            plain = BackupArchive(store: UnopenedStore(error), codec: PlainCodec())
+        }
         let retrying = plain.retrying(seconds: isStandby ? Self.takeoverTimeout : nil) { complain("warning: \($0)") }
         plainStore = plain.store
         if invocation[Self.follow] {

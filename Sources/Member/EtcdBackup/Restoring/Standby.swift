@@ -28,7 +28,7 @@ package final class Standby {
         isOnTrial || number.map { $0 == lineNumber || findings.lines.contains($0) } ?? true
     }
 
-    private let archive: BackupArchive
+    private var archive: BackupArchive
     private let directory: String
     private let disk: any Disk
     private let number: Int?
@@ -45,6 +45,9 @@ package final class Standby {
     /// `line` chooses a history, along which it moves as ``Succession`` says.
     package init(_ archive: BackupArchive, line: Int?, directory: String, on disk: any Disk) throws {
         (self.archive, number, self.directory, self.disk) = (archive, line, directory, disk)
+        // Only this standby's own thread lists through its copy.
+        nonisolated(unsafe) let noteNames = { [weak self] (page: ObjectPage) in _ = try self?.noteNames(in: page) }
+        self.archive.didList = { try noteNames($0) }
         guard Self.exists(in: directory, on: disk) else { return }
         let file = try disk.open(directory + "/origin", .read)
         defer { file.close() }
@@ -98,8 +101,8 @@ package final class Standby {
     /// line nor entries that were merged meanwhile.
     package func catchUp(surveys: Bool) throws {
         if !surveys, following != nil || attempt?.bases.isEmpty == false { return try takeNextFiles() }
-        // After a start, the names may be all that a failing store gives.
-        if following == nil, try namesShowLaterChanges() { try note { $0.isBehind = true } }
+        // Names before any download, since they may be all that a failing store gives.
+        if following == nil, origin != nil { _ = try archive.list(lineNumber) }
         let catalog = try BackupCatalog(archive)
         try note { $0.highestRevision = max($0.highestRevision, catalog.highestRevision) }
         missesItsLine = !catalog.lines.contains { isOwn($0) && !$0.isUnreadable }
@@ -126,14 +129,23 @@ package final class Standby {
         if let doubt = succession.doubt { throw doubt }
     }
 
-    private func namesShowLaterChanges() throws -> Bool {
-        guard let index = replay?.moment.index else { return false }
-        let files = try archive.list(lineNumber).files
-        let reached = files.logs.map(\.first) + files.merged.map(\.last) + files.bases.map(\.index)
-        if reached.contains(where: { $0 > index }) { return true }
-        return try archive.lineNumbers().contains {
-            try $0 > lineNumber && !findings.lines.contains($0) && !archive.list($0).files.hasExpired
+    /// A name that promises later changes is on disk before anything else is asked, so that no failure or kill makes a takeover
+    /// forget it.
+    private func noteNames(in page: ObjectPage) throws {
+        guard !findings.isBehind, let index = replay?.moment.index else { return }
+        let own = lineNumber
+        let isBehind = page.objects.contains { object in
+            guard let line = BackupLine.number(of: object.name), line >= own,
+                let file = BackupFile.parse(object.name.dropFirst(BackupLine.folder(line).count))?.file
+            else { return false }
+            guard line == own else { return file != .expired && !findings.lines.contains(line) }
+            return switch file {
+            case .log(let entry), .merged(_, let entry, _): entry > index
+            case .info(let base): base.index > index
+            case .line, .expired, .start, .database: false
+            }
         }
+        if isBehind { try note { $0.isBehind = true } }
     }
 
     private func noteHistory(in catalog: BackupCatalog) throws {
@@ -224,17 +236,13 @@ package final class Standby {
     }
 
     private func takeNextFiles() throws {
+        let wasBehind = findings.isBehind
         while let (line, walk) = following {
             let files = try archive.list(line.number, part: "log/", after: line.name(of: .log(first: walk.index))).files
             guard !files.sizes.isEmpty else { return }
-            do {
-                try take(files)
-            } catch {
-                // Not beforehand, which would double the syncs of every poll.
-                try note { $0.isBehind = true }
-                throw error
-            }
+            try take(files)
             if following?.walk.index == walk.index { return }
+            try note { $0.isBehind = wasBehind }
         }
     }
 
