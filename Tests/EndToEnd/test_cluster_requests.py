@@ -3,6 +3,7 @@
 import http.client
 import json
 import signal
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -344,3 +345,16 @@ def test_a_lease_is_renewed_again_when_its_response_has_waited_for_another(clust
 
     wait_until(is_renewed_again, "more renewals than were asked for")
     stream.close()
+
+
+@pytest.mark.ours_only
+def test_a_crowd_of_renewals_waits_in_flow_control_and_is_answered_whole(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS)
+    cluster.leader().ask("Lease.LeaseGrant", ID=7, TTL=600)
+    body = cluster.leader().directory / "renewals"
+    body.write_bytes(b"\0\0\0\0\2\x08\x07" * 1_500)
+    subprocess.run(
+        ["h2load", "-n100", "-c1", "-m100", "-d", body, "-H", "content-type: application/grpc",
+         f"http://{cluster.followers()[0].endpoint}/etcdserverpb.Lease/LeaseKeepAlive"], check=True, timeout=120)
+    renewed = [metrics.scrape(f"http://{one.endpoint}")["etcd_debugging_lease_renewed_total"].value() for one in cluster.members]
+    assert sum(renewed) >= 150_000

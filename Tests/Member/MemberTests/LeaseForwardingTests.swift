@@ -86,6 +86,8 @@ import Testing
             0 renew 11 12 → batch 1 [11, 12]
             600 first 1 → 11 answered
             650 renew 13 404 → batch 2 [13], batch 3 [404, 12]
+            650 ttl 14
+            651 renew 404 → batch 4 [404], batch 5 [14]
             """)
     }
 

@@ -44,8 +44,8 @@ struct LeaseForwarding<Client> {
         var question: LeaseQuestion
         var client: Client
         var deadline: Int64
-        /// Whether the leader will probably need a linearizable read for it.
-        var needsRead: Bool
+        /// Whether the leader may need a linearizable read to renew it. This member may also just be behind.
+        var isDoubtful: Bool
     }
 
     private struct Attempt {
@@ -96,7 +96,7 @@ struct LeaseForwarding<Client> {
     mutating func add(_ question: LeaseQuestion, isKnown: Bool = true, for client: Client, now: Int64) {
         waiting[numbers.upperBound] = Waiting(
             question: question, client: client, deadline: now + timeout,
-            needsRead: question.kind != .renewal || !isKnown)
+            isDoubtful: !isKnown)
         unsent.append(numbers.upperBound)
         numbers = numbers.lowerBound..<numbers.upperBound + 1
     }
@@ -138,7 +138,7 @@ struct LeaseForwarding<Client> {
                 replies.append(
                     Reply(client: done.client, lease: done.question.lease, result: .success(answers[position])))
             } else if !attempt.isSuperseded, waiting[question] != nil {
-                if isPartial { waiting[question]?.needsRead = true }
+                if isPartial { waiting[question]?.isDoubtful = true }
                 retries.append(question)
                 retryAt = min(retryAt, now + Self.retryPause)
             }
@@ -181,7 +181,7 @@ struct LeaseForwarding<Client> {
     private mutating func send(now: Int64) -> [Request] {
         guard !unsent.isEmpty, batches.isEmpty || now >= nextBatchAt else { return [] }
         var requests: [Request] = []
-        var (renewals, others): ([UInt64], [UInt64]) = ([], [])
+        var (renewals, doubtful, queries): ([UInt64], [UInt64], [UInt64]) = ([], [], [])
         var forKeys: [Int64: [UInt64]] = [:]
         for number in unsent {
             guard let question = waiting[number]?.question else { continue }
@@ -193,17 +193,17 @@ struct LeaseForwarding<Client> {
                 requests.append(begin([number], isBatch: false, now: now))
                 continue
             }
-            if waiting[number]?.needsRead == false {
-                renewals.append(number)
-            } else {
-                others.append(number)
+            switch (question.kind, waiting[number]?.isDoubtful) {
+            case (.renewal, false): renewals.append(number)
+            case (.renewal, _): doubtful.append(number)
+            default: queries.append(number)
             }
         }
         unsent = []
         for (lease, questions) in forKeys.sorted(by: { $0.value[0] < $1.value[0] }) {
             if let request = beginReport(of: lease, for: questions, now: now) { requests.append(request) }
         }
-        for questions in [renewals, others] {
+        for questions in [renewals, doubtful, queries] {
             for first in stride(from: 0, to: questions.count, by: Self.batchSize) {
                 requests.append(begin(Array(questions[first...].prefix(Self.batchSize)), isBatch: true, now: now))
             }

@@ -128,6 +128,9 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     private var answered = 0
     private var waiting: Int { replies.count }
     private var isHalfClosed = false
+    private var isPaused = false
+    /// In a crowd each stream has one renewal under way, as in etcd.
+    private var hasRoom: Bool { call.isWritable && waiting < (batcher.isCrowdedWithRenewals ? 1 : Self.waitingLimit) }
 
     init(call: StreamCall, batcher: RequestBatcher, authority: Authority) {
         self.call = call
@@ -149,7 +152,9 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
         }
         batcher.renew(lease, for: caller, on: self, position: answered + waiting)
         replies.append((lease, caller, nil))
-        if !call.isWritable || waiting >= Self.waitingLimit { call.pauseReading() }
+        guard !hasRoom else { return }
+        isPaused = true
+        call.pauseReading()
     }
 
     private static func leaseID(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> Int64 {
@@ -169,7 +174,9 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     func cancelled(_ reason: CancelReason) { isOver = true }
 
     func writable() {
-        if waiting < Self.waitingLimit { call.resumeReading() }
+        guard isPaused, !isOver, hasRoom else { return }
+        isPaused = false
+        call.resumeReading()
     }
 
     /// Takes the response to the renewal at `position` among all of this stream. On the stream's event loop.
@@ -182,12 +189,11 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
             replies.removeFirst()
             answered += 1
             switch next {
-            case .success(let message):
-                call.send(message)
-                if waiting == Self.waitingLimit - 1 && call.isWritable { call.resumeReading() }
+            case .success(let message): call.send(message)
             case .failure(let error): finish(Status(error))
             }
         }
+        writable()
         finishIfDone()
     }
 

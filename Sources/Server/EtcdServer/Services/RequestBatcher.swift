@@ -36,6 +36,7 @@ final class RequestBatcher: @unchecked Sendable {
     private var calls = Tickets<WaitingCall>()
     private var readers = Tickets<[Read]>()
     private var renewing = Tickets<(stream: LeaseKeepAliveStream, position: Int?)>()
+    private var unansweredRenewals = 0
     /// The proposals of this turn so far.
     private var proposals: [MemberLoop.Proposal] = []
     private var proposalsArrival: Int64 = 0
@@ -96,9 +97,13 @@ final class RequestBatcher: @unchecked Sendable {
         return true
     }
 
+    /// Whether so many renewals wait that a new one would notice: a few milliseconds of work for each thread that they pass.
+    var isCrowdedWithRenewals: Bool { unansweredRenewals >= 20_000 }
+
     /// Renews `lease` for `caller`, who is nil while permissions are not checked.
     /// Without a `position` among those of its stream, it gets no response.
     func renew(_ lease: Int64, for caller: Caller?, on stream: LeaseKeepAliveStream, position: Int?) {
+        unansweredRenewals += 1
         let ticket = renewing.add((stream, position))
         renewals.append(Renewal(lease: lease, caller: caller, reply: .client(origin: origin, ticket: ticket)))
     }
@@ -183,6 +188,7 @@ final class RequestBatcher: @unchecked Sendable {
                     case .refused(let error), .failed(let error): .failure(error)
                     }
                 let (stream, position) = renewing.take(answer.ticket)
+                unansweredRenewals -= 1
                 if let position { stream.deliver(reply, position: position) }
             }
             if !renewals.isEmpty { flush() }
