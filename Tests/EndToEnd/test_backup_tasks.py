@@ -301,6 +301,20 @@ def test_a_takeover_that_cannot_open_its_store_names_the_flag_that_needs_none(wi
     assert "at revision 2 " in utl(*restore, *refused.stderr.split()[-2:]).stdout
 
 
+def test_a_takeover_remembers_a_file_that_has_vanished(with_standby, url, directory):
+    logs, restore = directory / "backup/000001/log", ["backup", "restore", url, "--data-dir", directory / "standby"]
+    typed(with_standby, "put b 1")
+    backed_up(with_standby)
+    with_standby.stop()
+    newest = max(logs.iterdir())
+    newest.write_bytes(b"cut")
+    assert utl(*restore).returncode == 1
+    newest.unlink()
+    refused = utl(*restore)
+    assert refused.returncode == 1 and "its file is gone" in refused.stderr
+    assert utl(*restore, *refused.stderr.split()[-2:]).returncode == 0
+
+
 def test_a_takeover_waits_for_the_lock_until_a_signal(with_standby, url, directory):
     restore = [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", directory / "standby"]
     with (directory / "standby/standby/lock").open("w") as lock:

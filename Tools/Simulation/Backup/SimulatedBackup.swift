@@ -334,7 +334,7 @@ final class SimulatedBackup {
             let findings = standby.findings
             guard let moment = standby.replay?.moment, stranger == nil, world.ledger == nil else { return }
             world.recorder.check(
-                findings.highestRevision <= moment.revision || findings.isBehind || findings.hasRival,
+                findings.highestRevision <= moment.revision || standby.isBehind || findings.hasRival,
                 "the backup fails: the standby at \(moment) has forgotten revision \(findings.highestRevision)")
         } catch is BackupError {
             // The next attempt meets it too, and judges it.

@@ -157,6 +157,14 @@ extension RestoreBackup {
         try acquire(lock, check: check)
         let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
         standby.takeover = target
+        // A standby of an earlier release has no record.
+        let followed = source.read().map { String(decoding: $0, as: UTF8.self) } ?? plainStore.location
+        let isFollowedStore = followed == plainStore.location
+        if !isFollowedStore, !plainStore.location.isEmpty {
+            complain(
+                "warning: the standby has followed \(followed), which may have a newer state than \(plainStore.location)"
+            )
+        }
         defer { try? standby.discardTrial() }
         let reserve = DiskReserve(in: directory.path)
         (standby.willWrite, standby.checksEffects) = (reserve.check, checksEffects)
@@ -171,8 +179,9 @@ extension RestoreBackup {
             try check()
             endProgress()
             // The operator can mend all else, and would otherwise lose writes that the backup has.
-            let isGone = showsThatStoreIsGone(error)
-            let isFinal = isGone && !standby.findings.isBehind
+            // Silence says nothing where the follower has not found the backup.
+            let isGone = isFollowedStore && (error as? ObjectStoreError)?.isSilence == true
+            let isFinal = isGone && !standby.isBehind
             let hasRival = standby.findings.hasRival && line == nil
             let isMistake = standby.missesItsLine || hasRival || !isFinal
             if isGone, isMistake {
@@ -204,14 +213,5 @@ extension RestoreBackup {
             state, from: standby.database, scratch: directory.standby, line: (standby.lineNumber, origin),
             highest: standby.findings.highestRevision, reserve: reserve)
         try disk.remove(directory.standby)
-    }
-
-    /// Silence says nothing where the follower has not found the backup. A standby of an earlier release has no record of that.
-    private func showsThatStoreIsGone(_ error: any Error) -> Bool {
-        guard (error as? ObjectStoreError)?.isSilence == true else { return false }
-        guard let followed = source.read().map({ String(decoding: $0, as: UTF8.self) }), followed != plainStore.location
-        else { return true }
-        complain("the standby has followed \(followed), not \(plainStore.location)")
-        return false
     }
 }

@@ -19,7 +19,8 @@ final class StoreProbe: Sendable {
 
     /// Returns as soon as a request ends in anything but silence. Otherwise the store is cancelled.
     func wait(or interrupted: Latch, check: () throws -> Void) throws {
-        for seconds in Self.waits {
+        for (number, seconds) in Self.waits.enumerated() {
+            if number == 2 { _ = ServiceThread.detach("probe", askWithCredentials) }
             guard ServiceThread.detach("probe", ask), !isDecided.wait(or: interrupted, milliseconds: seconds * 1_000)
             else { return }
             try check()
@@ -34,6 +35,12 @@ final class StoreProbe: Sendable {
                 ? "the store has not responded within \(Self.timeout) seconds\(reason)"
                 : "the store is throttling; try again",
             isSilence: isSilence)
+    }
+
+    /// A gateway may drop anonymous requests. A failure of this one says nothing, since it may be that of the credentials.
+    @Sendable private func askWithCredentials() {
+        // After the store's own files, which would take a second request.
+        if (try? store.list(prefix: "", after: "0", limit: 1)) != nil { isDecided.set() }
     }
 
     @Sendable private func ask() {

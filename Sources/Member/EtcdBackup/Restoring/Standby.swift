@@ -115,6 +115,7 @@ package final class Standby {
             following = following ?? (own.line, LogWalk(archive, own.line, after: index, origin: origin))
             if own.end.end != replay?.moment { try note { $0.isBehind = true } }
             try following?.walk.checkHistory(of: own.end.last)
+            try note(listed: own.files.sizes.keys)
             do { try take(own.files) } catch let error as BackupError { failure = error }
         }
         defer { surveyedAt = replay?.moment.index }
@@ -127,26 +128,51 @@ package final class Standby {
             try note { $0.isBehind = false }
         }
         if let doubt = succession.doubt { throw doubt }
+        if lacksListed {
+            throw BackupError.refused(
+                "timeline \(lineNumber) has had entry \(findings.listedIndex), but its file is gone")
+        }
     }
 
     /// A name that promises later changes is on disk before anything else is asked, so that no failure or kill makes a takeover
     /// forget it.
     private func noteNames(in page: ObjectPage) throws {
-        guard !findings.isBehind, let index = replay?.moment.index else { return }
+        guard replay != nil else { return }
         let own = lineNumber
-        let isBehind = page.objects.contains { object in
+        var files: [BackupFile] = []
+        for object in page.objects {
             guard let line = BackupLine.number(of: object.name), line >= own,
                 let file = BackupFile.parse(object.name.dropFirst(BackupLine.folder(line).count))?.file
-            else { return false }
-            guard line == own else { return file != .expired && !findings.lines.contains(line) }
-            return switch file {
-            case .log(let entry), .merged(_, let entry, _): entry > index
-            case .info(let base): base.index > index
-            case .line, .expired, .start, .database: false
+            else { continue }
+            if line == own {
+                files.append(file)
+            } else if file != .expired, !findings.lines.contains(line) {
+                try note { $0.isBehind = true }
             }
         }
-        if isBehind { try note { $0.isBehind = true } }
+        try note(listed: files)
     }
+
+    private func note(listed files: some Sequence<BackupFile>) throws {
+        let entries = files.map { file -> UInt64 in
+            switch file {
+            case .log(let entry), .merged(_, let entry, _): entry
+            case .info(let base): base.index
+            case .line, .expired, .start, .database: 0
+            }
+        }
+        guard let newest = entries.max(), newest > replay?.moment.index ?? .max else { return }
+        // Until the line is known to be its own, the names may be another cluster's.
+        guard let line = following?.line.opening.lineID else { return try note { $0.isBehind = true } }
+        try note { ($0.listedLine, $0.listedIndex) = (line, max(newest, $0.listedLine == line ? $0.listedIndex : 0)) }
+    }
+
+    private var lacksListed: Bool {
+        findings.listedLine == origin?.lineID && findings.listedIndex > replay?.moment.index ?? .max
+    }
+
+    /// Whether it has seen signs of a later state than its own.
+    package var isBehind: Bool { findings.isBehind || lacksListed }
 
     private func noteHistory(in catalog: BackupCatalog) throws {
         guard let own = catalog.lines.first(where: isOwn)?.end else { return }
@@ -236,13 +262,15 @@ package final class Standby {
     }
 
     private func takeNextFiles() throws {
-        let wasBehind = findings.isBehind
-        while let (line, walk) = following {
-            let files = try archive.list(line.number, part: "log/", after: line.name(of: .log(first: walk.index))).files
-            guard !files.sizes.isEmpty else { return }
+        guard let (line, walk) = following else { return }
+        let files = try archive.list(line.number, part: "log/", after: line.name(of: .log(first: walk.index))).files
+        guard !files.sizes.isEmpty else { return }
+        do {
             try take(files)
-            if following?.walk.index == walk.index { return }
-            try note { $0.isBehind = wasBehind }
+        } catch {
+            // No name tells where the last file ends.
+            if !lacksListed { try note { $0.isBehind = true } }
+            throw error
         }
     }
 

@@ -11,6 +11,9 @@ package struct StandbyFindings: Equatable {
     package var hasRival = false
     /// Whether it has not reached the newest state that it saw of its own line or history, or did not find its line.
     package var isBehind = false
+    /// The newest entry that the name of a file has promised in the line that it followed then.
+    var listedLine: UInt64 = 0
+    var listedIndex: UInt64 = 0
     /// The numbers of lines that lead to the standby's state. They name its history also after they have expired.
     var lines: [Int] = []
 
@@ -25,6 +28,8 @@ package struct StandbyFindings: Equatable {
         writer.int64(1, highestRevision)
         writer.bool(2, hasRival)
         writer.bool(3, isBehind)
+        writer.varint(5, listedLine)
+        writer.varint(6, listedIndex)
         for line in lines { writer.int64(4, Int64(line)) }
         return writer.bytes
     }
@@ -36,6 +41,8 @@ package struct StandbyFindings: Equatable {
             case 1: highestRevision = Int64(try reader.bounded(tag))
             case 2: hasRival = try reader.bool(tag)
             case 3: isBehind = try reader.bool(tag)
+            case 5: listedLine = try reader.varint(tag)
+            case 6: listedIndex = try reader.varint(tag)
             case 4: add(Int(try reader.bounded(tag)))
             default: try reader.skip(tag)
             }

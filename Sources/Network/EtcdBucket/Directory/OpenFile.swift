@@ -8,7 +8,7 @@ extension ObjectStoreError {
             .contains(code)
         return ObjectStoreError(
             needsSomebody ? .permanent : .transient, "cannot \(action) \(path): \(String(cString: strerror(code)))",
-            isSilence: !needsSomebody && ![ENOENT, EMFILE, ENFILE, ENOMEM].contains(code))
+            isSilence: !needsSomebody && ![ENOENT, ENODEV, EMFILE, ENFILE, ENOMEM].contains(code))
     }
 }
 
