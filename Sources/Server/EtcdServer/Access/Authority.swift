@@ -221,7 +221,10 @@ final class Authority: Sendable {
         let state = publisher.latest
         let caller = try caller(of: call, in: state) ?? .nobody
         try check(state, caller)
-        return caller.revision == 0 ? nil : ReadPermit(user: caller.user, state: state)
+        guard caller.revision != 0 else { return nil }
+        // As in etcd, also for a signed token of a later revision.
+        guard caller.revision == state.revision else { throw .authOldRevision }
+        return ReadPermit(user: caller.user, state: state)
     }
 
     /// Refuses a read whose user has since lost its password or its permission. A read may have waited for long, so other changes of
