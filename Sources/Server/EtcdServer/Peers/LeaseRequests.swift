@@ -1,5 +1,6 @@
 import EtcdMemberCore
 import EtcdMembership
+import EtcdMetrics
 import EtcdPeerTransport
 import EtcdWireFormat
 
@@ -26,12 +27,22 @@ extension PeerService {
         guard batch.clusterID == status.clusterID else {
             return call.respond(PeerResponse(status: 412, text: "cluster ID mismatch\n"))
         }
-        member.ask(.leasesForPeer(batch.questions) { call.respond(LeaseBatch.response($0)) })
+        member.ask(request(for: batch.questions) { call.respond(LeaseBatch.response($0)) })
+    }
+
+    /// As in etcd, a renewal counts at the leader.
+    private func request(for questions: [LeaseQuestion], _ reply: @escaping MemberRequest.Reply<[LeaseAnswer]>)
+        -> MemberRequest
+    {
+        .leasesForPeer(questions) { [metrics] answers in
+            for case .renewed in answers { metrics.leases.renewed.add() }
+            reply(answers)
+        }
     }
 
     private func answer(_ question: LeaseQuestion, of call: PeerCall) {
         member.ask(
-            .leasesForPeer([question]) { answers in
+            request(for: [question]) { answers in
                 switch answers[0] {
                 case .renewed(let ttl):
                     // etcd leaves the header out.

@@ -1,6 +1,7 @@
 import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdMembership
+import EtcdMetrics
 import EtcdPeerTransport
 import EtcdRepair
 import Logging
@@ -15,12 +16,14 @@ final class PeerService: Sendable {
     let status: MemberStatus
     let hashes: HashStore
     private let paths: MemberPaths
+    let metrics: MemberMetrics
     let logger: Logger
 
     init(
         member: MemberThread, batchers: RequestBatchers, status: MemberStatus, hashes: HashStore, paths: MemberPaths,
-        logger: Logger
+        metrics: MemberMetrics, logger: Logger
     ) {
+        self.metrics = metrics
         self.paths = paths
         self.logger = logger
         self.member = member

@@ -187,7 +187,8 @@ final class RunningMember: @unchecked Sendable {
         )
         self.hashes = hashes
         let peerService = PeerService(
-            member: member, batchers: batchers, status: status, hashes: hashes, paths: opened.paths, logger: logger)
+            member: member, batchers: batchers, status: status, hashes: hashes, paths: opened.paths, metrics: metrics,
+            logger: logger)
         peers = PeerTransport(
             group: peerGroup,
             settings: prepared.peerSettings(configuration, opened, events.compression, logger: logger),
