@@ -315,6 +315,21 @@ def test_a_takeover_remembers_a_file_that_has_vanished(with_standby, url, direct
     assert utl(*restore, *refused.stderr.split()[-2:]).returncode == 0
 
 
+@pytest.mark.parametrize(("flags", "text"), [((), "old copy"), (("--backup-key-file", str(KEY)), "timeline 2 has continued")])
+def test_a_takeover_refuses_a_store_that_has_gone_back(with_standby, url, directory, flags, text):
+    with_standby.stop()
+    shutil.copytree(directory / "backup", directory / "copy")
+    typed(with_standby.start(*flags), "put b 1")
+    backed_up(with_standby)
+    with_standby.stop()
+    restore = ["backup", "restore", url, "--data-dir", directory / "standby"]
+    assert utl(*restore, "--at-index", 1_000).returncode == 1, "it catches up as far as it can, and refuses"
+    shutil.rmtree(directory / "backup")
+    (directory / "copy").rename(directory / "backup")
+    refused = utl(*restore)
+    assert refused.returncode == 1 and text in refused.stderr, refused.stderr
+
+
 def test_a_takeover_waits_for_the_lock_until_a_signal(with_standby, url, directory):
     restore = [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", directory / "standby"]
     with (directory / "standby/standby/lock").open("w") as lock:

@@ -176,8 +176,8 @@ import Testing
         #expect(leases(script) == [7])
     }
 
-    /// Lease 8 is unknown, which only a linearizable read can confirm.
-    @Test(arguments: [([7, 8], [true, false]), ([8], [true])] as [([Int64], [Bool])])
+    /// Lease 9 is unknown, which only a linearizable read can confirm.
+    @Test(arguments: [([7, 9], [true, false]), ([9], [true])] as [([Int64], [Bool])])
     func aFollowersGrantedRenewalsDoNotWaitForItsDoubtfulOnes(asked: [Int64], conclusive: [Bool]) throws {
         let script = try leader()
         try script.play(["pass 1000"])

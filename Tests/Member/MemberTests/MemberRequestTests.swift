@@ -41,7 +41,7 @@ import Testing
         let start = script.loop.now
         var answers: [String] = []
         while script.loop.now < start + script.loop.core.settings.requestTimeout {
-            #expect(script.errands.count == 2 && answers.isEmpty && promoted.all.isEmpty && reported.all.isEmpty)
+            #expect(script.errands.count == 3 && answers.isEmpty && promoted.all.isEmpty && reported.all.isEmpty)
             answers += try script.finishErrands { _ in .failed }
             answers += try script.play(["b"])
             script.others.first { $0.core.isLeader }?.core.tick()

@@ -162,7 +162,9 @@ struct S3FailureTests {
             try server.close()
             let error = #expect(throws: ObjectStoreError.self) { try store.create("b", []) }
             #expect(
-                error == ObjectStoreError(.transient, "PUT s3://b/p/b: 127.0.0.1:\(server.port): Connection refused"))
+                error
+                    == ObjectStoreError(
+                        .transient, "PUT s3://b/p/b: 127.0.0.1:\(server.port): Connection refused", isSilence: true))
         }
     }
 

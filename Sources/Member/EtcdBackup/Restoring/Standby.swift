@@ -103,6 +103,7 @@ package final class Standby {
         if !surveys, following != nil || attempt?.bases.isEmpty == false { return try takeNextFiles() }
         // Names before any download, since they may be all that a failing store gives.
         if following == nil, origin != nil { _ = try archive.list(lineNumber) }
+        let before = origin
         let catalog = try BackupCatalog(archive)
         try note { $0.highestRevision = max($0.highestRevision, catalog.highestRevision) }
         missesItsLine = !catalog.lines.contains { isOwn($0) && !$0.isUnreadable }
@@ -124,14 +125,31 @@ package final class Standby {
         if succession.keepsHistory, succession.line != lineNumber || failure != nil { try note { $0.isBehind = true } }
         try move(as: succession, in: catalog, after: failure)
         if !isOnTrial {
+            if let loss = try loss(in: catalog, since: before) {
+                try note { $0.isBehind = true }
+                throw BackupError.refused(loss)
+            }
             try noteHistory(in: catalog)
             try note { $0.isBehind = false }
         }
         if let doubt = succession.doubt { throw doubt }
-        if lacksListed {
-            throw BackupError.refused(
-                "timeline \(lineNumber) has had entry \(findings.listedIndex), but its file is gone")
+    }
+
+    /// What the standby knows the store to have had, and does not find there. `before` is its state when it began to look.
+    private func loss(in catalog: BackupCatalog, since before: BackupHeader?) throws -> String? {
+        if lacksListed { return "timeline \(lineNumber) has had entry \(findings.listedIndex), but its file is gone" }
+        if case let heir = findings.heir, heir > lineNumber, !catalog.lines.contains(where: { $0.line.number == heir })
+        {
+            guard try archive.list(heir).files.hasExpired else {
+                return "timeline \(heir) has continued its history, but is gone"
+            }
+            try note { $0.heir = 0 }
         }
+        guard let before, before.lineID == origin?.lineID, let own = catalog.lines.first(where: isOwn),
+            own.problems.isEmpty,
+            let end = own.span?.to, end.index < before.end.index
+        else { return nil }
+        return "timeline \(lineNumber) ends before the standby, at \(end): this may be an old copy of the backup"
     }
 
     /// A name that promises later changes is on disk before anything else is asked, so that no failure or kill makes a takeover
@@ -180,6 +198,7 @@ package final class Standby {
         let doubt = try Succession(catalog, own: lineNumber, origin: origin, wanted: nil).doubt
         try note {
             $0.hasRival = doubt != nil
+            for heir in catalog.heirs(of: own) where heir.hasHadBase { $0.heir = max($0.heir, heir.line.number) }
             for end in Ancestry(ends).ancestors(of: own, among: ends) + [own] { $0.add(end.line.number) }
         }
     }

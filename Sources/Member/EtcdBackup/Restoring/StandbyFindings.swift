@@ -14,6 +14,8 @@ package struct StandbyFindings: Equatable {
     /// The newest entry that the name of a file has promised in the line that it followed then.
     var listedLine: UInt64 = 0
     var listedIndex: UInt64 = 0
+    /// The number of the last line that was seen to continue its history.
+    var heir = 0
     /// The numbers of lines that lead to the standby's state. They name its history also after they have expired.
     var lines: [Int] = []
 
@@ -30,6 +32,7 @@ package struct StandbyFindings: Equatable {
         writer.bool(3, isBehind)
         writer.varint(5, listedLine)
         writer.varint(6, listedIndex)
+        writer.int64(7, Int64(heir))
         for line in lines { writer.int64(4, Int64(line)) }
         return writer.bytes
     }
@@ -44,6 +47,7 @@ package struct StandbyFindings: Equatable {
             case 5: listedLine = try reader.varint(tag)
             case 6: listedIndex = try reader.varint(tag)
             case 4: add(Int(try reader.bounded(tag)))
+            case 7: heir = Int(try reader.bounded(tag))
             default: try reader.skip(tag)
             }
         }
