@@ -37,7 +37,7 @@ def utl(*arguments: object) -> subprocess.CompletedProcess:
 
 def succeeds(*arguments: object) -> str:
     done = utl(*arguments)
-    assert done.returncode == 0, done
+    assert done.returncode == 0, done.stderr
     return done.stdout
 
 

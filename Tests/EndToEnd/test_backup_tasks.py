@@ -315,7 +315,7 @@ def test_a_takeover_remembers_a_file_that_has_vanished(with_standby, url, direct
     assert utl(*restore, *refused.stderr.split()[-2:]).returncode == 0
 
 
-@pytest.mark.parametrize(("flags", "text"), [((), "old copy"), (("--backup-key-file", str(KEY)), "timeline 2 has continued")])
+@pytest.mark.parametrize(("flags", "text"), [((), "timeline 1 has had"), (("--backup-key-file", str(KEY)), "timeline 2 has had")])
 def test_a_takeover_refuses_a_store_that_has_gone_back(with_standby, url, directory, flags, text):
     with_standby.stop()
     shutil.copytree(directory / "backup", directory / "copy")

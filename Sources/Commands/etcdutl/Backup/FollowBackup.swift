@@ -208,6 +208,10 @@ extension RestoreBackup {
         guard target == .newest || target == .index(state.moment.index) else {
             throw CommandFailure(.error, "the standby would take over at \(state.moment), not at --at-index")
         }
+        // Removing a drill's folder by hand is a way to choose, but so could a successor be lost.
+        if line == nil, case let highest = standby.findings.highestRevision, highest > state.moment.revision {
+            complain("warning: the standby has seen revision \(highest) in a backup, perhaps of another history")
+        }
         standby.close()
         try write(
             state, from: standby.database, scratch: directory.standby, line: (standby.lineNumber, origin),

@@ -103,7 +103,7 @@ package final class Standby {
         if !surveys, following != nil || attempt?.bases.isEmpty == false { return try takeNextFiles() }
         // Names before any download, since they may be all that a failing store gives.
         if following == nil, origin != nil { _ = try archive.list(lineNumber) }
-        let before = origin
+        let before = findings.reaches
         let catalog = try BackupCatalog(archive)
         try note { $0.highestRevision = max($0.highestRevision, catalog.highestRevision) }
         missesItsLine = !catalog.lines.contains { isOwn($0) && !$0.isUnreadable }
@@ -116,7 +116,6 @@ package final class Standby {
             following = following ?? (own.line, LogWalk(archive, own.line, after: index, origin: origin))
             if own.end.end != replay?.moment { try note { $0.isBehind = true } }
             try following?.walk.checkHistory(of: own.end.last)
-            try note(listed: own.files.sizes.keys)
             do { try take(own.files) } catch let error as BackupError { failure = error }
         }
         defer { surveyedAt = replay?.moment.index }
@@ -124,32 +123,30 @@ package final class Standby {
             catalog, own: lineNumber, origin: origin, wanted: number.map { hasChosenHistory ? lineNumber : $0 })
         if succession.keepsHistory, succession.line != lineNumber || failure != nil { try note { $0.isBehind = true } }
         try move(as: succession, in: catalog, after: failure)
+        try checkReaches(of: before, in: catalog)
         if !isOnTrial {
-            if let loss = try loss(in: catalog, since: before) {
-                try note { $0.isBehind = true }
-                throw BackupError.refused(loss)
-            }
             try noteHistory(in: catalog)
             try note { $0.isBehind = false }
         }
         if let doubt = succession.doubt { throw doubt }
     }
 
-    /// What the standby knows the store to have had, and does not find there. `before` is its state when it began to look.
-    private func loss(in catalog: BackupCatalog, since before: BackupHeader?) throws -> String? {
-        if lacksListed { return "timeline \(lineNumber) has had entry \(findings.listedIndex), but its file is gone" }
-        if case let heir = findings.heir, heir > lineNumber, !catalog.lines.contains(where: { $0.line.number == heir })
-        {
-            guard try archive.list(heir).files.hasExpired else {
-                return "timeline \(heir) has continued its history, but is gone"
+    /// Throws if a line that the standby has not left behind has lost some of what was seen in it, and has not expired.
+    private func checkReaches(of seen: [StandbyFindings.Reach], in catalog: BackupCatalog) throws {
+        for reach in seen where reach.number >= lineNumber {
+            let contents = catalog.lines.first { $0.line.opening.lineID == reach.lineID }
+            if let contents, max(contents.end.end.index, Self.newestEntry(of: contents.files.sizes.keys)) >= reach.index
+            {
+                continue
             }
-            try note { $0.heir = 0 }
+            guard try archive.list(reach.number).files.hasExpired else {
+                try note { $0.isBehind = true }
+                throw BackupError.refused(
+                    "timeline \(reach.number) has had entry \(reach.index), but its file is gone, or this is an old copy of the backup"
+                )
+            }
+            try note { $0.reaches.removeAll { $0.lineID == reach.lineID } }
         }
-        guard let before, before.lineID == origin?.lineID, let own = catalog.lines.first(where: isOwn),
-            own.problems.isEmpty,
-            let end = own.span?.to, end.index < before.end.index
-        else { return nil }
-        return "timeline \(lineNumber) ends before the standby, at \(end): this may be an old copy of the backup"
     }
 
     /// A name that promises later changes is on disk before anything else is asked, so that no failure or kill makes a takeover
@@ -168,10 +165,14 @@ package final class Standby {
                 try note { $0.isBehind = true }
             }
         }
-        try note(listed: files)
+        guard case let newest = Self.newestEntry(of: files), newest > replay?.moment.index ?? .max else { return }
+        // Until the line is known to be its own, the names may be another cluster's.
+        guard let line = following?.line else { return try note { $0.isBehind = true } }
+        try note { $0.note(line, reaching: newest) }
     }
 
-    private func note(listed files: some Sequence<BackupFile>) throws {
+    /// By their names alone, which needs no key.
+    private static func newestEntry(of files: some Sequence<BackupFile>) -> UInt64 {
         let entries = files.map { file -> UInt64 in
             switch file {
             case .log(let entry), .merged(_, let entry, _): entry
@@ -179,14 +180,11 @@ package final class Standby {
             case .line, .expired, .start, .database: 0
             }
         }
-        guard let newest = entries.max(), newest > replay?.moment.index ?? .max else { return }
-        // Until the line is known to be its own, the names may be another cluster's.
-        guard let line = following?.line.opening.lineID else { return try note { $0.isBehind = true } }
-        try note { ($0.listedLine, $0.listedIndex) = (line, max(newest, $0.listedLine == line ? $0.listedIndex : 0)) }
+        return entries.max() ?? 0
     }
 
     private var lacksListed: Bool {
-        findings.listedLine == origin?.lineID && findings.listedIndex > replay?.moment.index ?? .max
+        findings.reaches.contains { $0.lineID == origin?.lineID && $0.index > replay?.moment.index ?? .max }
     }
 
     /// Whether it has seen signs of a later state than its own.
@@ -198,7 +196,10 @@ package final class Standby {
         let doubt = try Succession(catalog, own: lineNumber, origin: origin, wanted: nil).doubt
         try note {
             $0.hasRival = doubt != nil
-            for heir in catalog.heirs(of: own) where heir.hasHadBase { $0.heir = max($0.heir, heir.line.number) }
+            $0.reaches.removeAll { $0.number < own.line.number }
+            for heir in catalog.heirs(of: own) where heir.hasHadBase && heir.line.number >= own.line.number {
+                $0.note(heir.line, reaching: Self.newestEntry(of: heir.files.sizes.keys))
+            }
             for end in Ancestry(ends).ancestors(of: own, among: ends) + [own] { $0.add(end.line.number) }
         }
     }

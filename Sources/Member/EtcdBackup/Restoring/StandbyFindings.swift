@@ -11,11 +11,8 @@ package struct StandbyFindings: Equatable {
     package var hasRival = false
     /// Whether it has not reached the newest state that it saw of its own line or history, or did not find its line.
     package var isBehind = false
-    /// The newest entry that the name of a file has promised in the line that it followed then.
-    var listedLine: UInt64 = 0
-    var listedIndex: UInt64 = 0
-    /// The number of the last line that was seen to continue its history.
-    var heir = 0
+    /// How far its own line, and each that continues it, was seen to go. The store must not go back behind that.
+    var reaches: [Reach] = []
     /// The numbers of lines that lead to the standby's state. They name its history also after they have expired.
     var lines: [Int] = []
 
@@ -25,14 +22,36 @@ package struct StandbyFindings: Equatable {
         if !lines.contains(line), lines.count < Self.lineLimit { lines.append(line) }
     }
 
+    struct Reach: Equatable {
+        var number: Int
+        var lineID: UInt64
+        var index: UInt64
+    }
+
+    /// Only a standby that is stuck has more than two. The last ones count most.
+    private static let reachLimit = 64
+
+    mutating func note(_ line: BackupLine, reaching index: UInt64) {
+        if let known = reaches.firstIndex(where: { $0.lineID == line.opening.lineID }) {
+            reaches[known].index = max(reaches[known].index, index)
+        } else {
+            reaches =
+                reaches.suffix(Self.reachLimit - 1) + [
+                    Reach(number: line.number, lineID: line.opening.lineID, index: index)
+                ]
+        }
+    }
+
     var encoded: [UInt8] {
         var writer = WireWriter()
         writer.int64(1, highestRevision)
         writer.bool(2, hasRival)
         writer.bool(3, isBehind)
-        writer.varint(5, listedLine)
-        writer.varint(6, listedIndex)
-        writer.int64(7, Int64(heir))
+        for reach in reaches {
+            writer.alwaysVarint(5, UInt64(reach.number))
+            writer.varint(6, reach.lineID)
+            writer.varint(7, reach.index)
+        }
         for line in lines { writer.int64(4, Int64(line)) }
         return writer.bytes
     }
@@ -44,10 +63,10 @@ package struct StandbyFindings: Equatable {
             case 1: highestRevision = Int64(try reader.bounded(tag))
             case 2: hasRival = try reader.bool(tag)
             case 3: isBehind = try reader.bool(tag)
-            case 5: listedLine = try reader.varint(tag)
-            case 6: listedIndex = try reader.varint(tag)
             case 4: add(Int(try reader.bounded(tag)))
-            case 7: heir = Int(try reader.bounded(tag))
+            case 5: reaches.append(Reach(number: Int(try reader.bounded(tag)), lineID: 0, index: 0))
+            case 6 where !reaches.isEmpty: reaches[reaches.count - 1].lineID = try reader.varint(tag)
+            case 7 where !reaches.isEmpty: reaches[reaches.count - 1].index = try reader.varint(tag)
             default: try reader.skip(tag)
             }
         }
