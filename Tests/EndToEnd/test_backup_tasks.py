@@ -269,7 +269,7 @@ def test_a_follower_whose_mount_hangs_gives_way_to_a_takeover(with_standby, url,
     ("refuse the probe", False, True, 0, "no progress"),
     ("list a later file", False, True, 1, "another newest state"),
 ])
-def test_a_takeover_goes_on_only_without_a_store_that_is_gone(with_standby, directory, store_does, role_hangs, is_followed, code, text):
+def test_a_takeover_without_a_store_that_serves(with_standby, directory, store_does, role_hangs, is_followed, code, text):
     """The store's first connection is frozen, and it hangs after what it does."""
     later = b"<Contents><Key>p/000001/log/%020d.zst</Key><Size>1</Size></Contents>" % 1000
     more = b"<IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken>"
@@ -328,6 +328,14 @@ def test_a_takeover_refuses_a_store_that_has_gone_back(with_standby, url, direct
     (directory / "copy").rename(directory / "backup")
     refused = utl(*restore)
     assert refused.returncode == 1 and text in refused.stderr, refused.stderr
+
+
+def test_a_standby_goes_on_in_a_backup_that_has_begun_again(with_standby, url, directory):
+    with_standby.stop()
+    shutil.rmtree(directory / "backup")
+    typed(with_standby.start(), "put b 1")
+    backed_up(with_standby)
+    assert "at revision 3 " in succeeds("backup", "restore", url, "--data-dir", directory / "standby")
 
 
 def test_a_takeover_waits_for_the_lock_until_a_signal(with_standby, url, directory):

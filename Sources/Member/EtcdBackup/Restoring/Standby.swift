@@ -123,7 +123,7 @@ package final class Standby {
             catalog, own: lineNumber, origin: origin, wanted: number.map { hasChosenHistory ? lineNumber : $0 })
         if succession.keepsHistory, succession.line != lineNumber || failure != nil { try note { $0.isBehind = true } }
         try move(as: succession, in: catalog, after: failure)
-        try checkReaches(of: before, in: catalog)
+        if succession.keepsHistory { try checkReaches(of: before, in: catalog) }
         if !isOnTrial {
             try noteHistory(in: catalog)
             try note { $0.isBehind = false }
@@ -133,7 +133,7 @@ package final class Standby {
 
     /// Throws if a line that the standby has not left behind has lost some of what was seen in it, and has not expired.
     private func checkReaches(of seen: [StandbyFindings.Reach], in catalog: BackupCatalog) throws {
-        for reach in seen where reach.number >= lineNumber {
+        for reach in seen where !hasPassed(reach) {
             let contents = catalog.lines.first { $0.line.opening.lineID == reach.lineID }
             if let contents, max(contents.end.end.index, Self.newestEntry(of: contents.files.sizes.keys)) >= reach.index
             {
@@ -147,6 +147,11 @@ package final class Standby {
             }
             try note { $0.reaches.removeAll { $0.lineID == reach.lineID } }
         }
+    }
+
+    /// By entries, since the numbers of lines begin again at another URL.
+    private func hasPassed(_ reach: StandbyFindings.Reach) -> Bool {
+        reach.lineID != origin?.lineID && reach.index <= replay?.moment.index ?? 0
     }
 
     /// A name that promises later changes is on disk before anything else is asked, so that no failure or kill makes a takeover
@@ -191,15 +196,22 @@ package final class Standby {
     package var isBehind: Bool { findings.isBehind || lacksListed }
 
     private func noteHistory(in catalog: BackupCatalog) throws {
-        guard let own = catalog.lines.first(where: isOwn)?.end else { return }
+        guard let origin else { return }
+        let present = catalog.lines.first(where: isOwn)?.end
+        // Its own line may have expired or been deleted.
+        let last =
+            present ?? LineEnd(line: BackupLine(number: lineNumber, opening: origin), head: origin, hasBase: true)
+        try note {
+            for heir in catalog.heirs(of: last) where heir.hasHadBase {
+                $0.note(heir.line, reaching: Self.newestEntry(of: heir.files.sizes.keys))
+            }
+            $0.reaches.removeAll(where: hasPassed)
+        }
+        guard let own = present else { return }
         let ends = catalog.lines.map(\.end)
         let doubt = try Succession(catalog, own: lineNumber, origin: origin, wanted: nil).doubt
         try note {
             $0.hasRival = doubt != nil
-            $0.reaches.removeAll { $0.number < own.line.number }
-            for heir in catalog.heirs(of: own) where heir.hasHadBase && heir.line.number >= own.line.number {
-                $0.note(heir.line, reaching: Self.newestEntry(of: heir.files.sizes.keys))
-            }
             for end in Ancestry(ends).ancestors(of: own, among: ends) + [own] { $0.add(end.line.number) }
         }
     }
@@ -263,7 +275,7 @@ package final class Standby {
             (origin, isOnTrial) = (header, true)
             return try open()
         }
-        if !keepsHistory { try note { $0.lines = [] } }
+        if !keepsHistory { try note { ($0.lines, $0.reaches) = ([], []) } }
         let old = origin == nil ? nil : database
         let new = directory + "/" + Self.fileName(header)
         close()
