@@ -31,6 +31,8 @@ package struct SimulationSettings: Sendable {
 
     /// Whether the runs are those of ``ClientSimulation``, which has no other settings.
     package var isOfClients = false
+    /// The same for ``StandbySimulation``.
+    package var isOfStandby = false
 
     /// Whether conditions last in place of faults. The seed then decides the members and their clients, too.
     package var hasLastingConditions = false

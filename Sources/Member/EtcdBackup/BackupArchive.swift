@@ -134,6 +134,11 @@ package struct BackupArchive: Sendable {
         try Self.unlessUnusable { try line(known.number) }?.opening.lineID == known.opening.lineID
     }
 
+    /// Whether another line has the number of `known` now, as in a store that was emptied. A writer asks before it changes a folder.
+    func isReplaced(_ known: BackupLine) throws -> Bool {
+        try Self.unlessUnusable { try line(known.number) }.map { $0.opening.lineID != known.opening.lineID } ?? false
+    }
+
     /// The decoded bytes of a file.
     func source(_ file: BackupFile, of line: BackupLine) throws -> any ByteSource {
         let name = line.name(of: file)

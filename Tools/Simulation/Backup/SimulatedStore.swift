@@ -2,7 +2,7 @@ import EtcdObjectStore
 
 /// An object store that fails, loses responses, creates objects long after it was asked to, and lets others work between two calls.
 final class SimulatedStore: ObjectStore, @unchecked Sendable {
-    private(set) var objects: [String: [UInt8]] = [:]
+    var objects: [String: [UInt8]] = [:]
     /// One call in so many fails; 0 for none.
     var failsOneIn = 0
     var isAway = false
@@ -27,7 +27,7 @@ final class SimulatedStore: ObjectStore, @unchecked Sendable {
 
     private func call() throws(ObjectStoreError) {
         beforeCall()
-        if isAway || fails { throw ObjectStoreError(.transient, "the store fails") }
+        if isAway || fails { throw ObjectStoreError(.transient, "the store fails", isSilence: isAway) }
     }
 
     func create(_ name: String, _ bytes: [UInt8]) throws(ObjectStoreError) -> Creation {

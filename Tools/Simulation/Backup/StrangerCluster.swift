@@ -17,7 +17,11 @@ final class StrangerCluster {
     private var shipper: Shipper
     private var upkeep: Upkeep
     private var history = Lineage(origin: Lineage.empty)
-    private var (index, now) = (UInt64(0), Int64(0))
+    private(set) var log: [Entry] = []
+    private var index: UInt64 { UInt64(log.count) }
+    private let start: UInt64
+    private let term: UInt64
+    private var now: Int64 = 0
     private var lines: [BackupLine] = []
     private let clock = Time()
 
@@ -25,19 +29,26 @@ final class StrangerCluster {
         var ofDay: Int64 = 0
     }
 
-    init(_ archive: BackupArchive, clusterID: UInt64, pace: BackupPace, retention: Int64) throws {
-        self.archive = archive
+    /// With a `past`, it is a restart or a copy of another. Each `start` puts keys of its own.
+    init(
+        _ archive: BackupArchive, clusterID: UInt64, pace: BackupPace, retention: Int64, start: UInt64 = 0,
+        past: [Entry] = []
+    ) throws {
+        (self.archive, self.start) = (archive, start)
+        term = (past.last?.term ?? 1) + 1
         try disk.createDirectory("member")
         applier = try Applier(
             replaying: Backend(disk: disk, path: "member/db", options: BackendOptions()), on: disk,
             leases: LeaseConfiguration())
         journal = BackupJournal(pace: pace, now: 0) { [clock] in clock.ofDay }
-        var last: UInt64 = 0
+        var last = start << 32
         shipper = Shipper(journal: journal, pace: pace, clusterID: clusterID, suffix: "") {
             last += 1
             return last
         }
         upkeep = Upkeep(pace: pace, baseInterval: 3_600_000, retention: retention)
+        clock.ofDay = MemberProcess.epoch
+        for entry in past { apply(entry, isJournaled: true) }
     }
 
     deinit { applier.backend.close() }
@@ -54,22 +65,27 @@ final class StrangerCluster {
             now += 500
             let status = BackupJournal.Status(
                 index: index, revision: applier.store.currentRevision, isLeader: true, isAlone: true)
-            journal.note(status, history: history, commit: (index, 2), electionTimeout: 1_000, now: now)
+            journal.note(status, history: history, commit: (index, term), electionTimeout: 1_000, now: now)
             for _ in 0..<8 { try work() }
         }
     }
 
-    private func put() {
-        index += 1
+    func put(isJournaled: Bool = true) {
         var (request, writer) = (WireWriter(), WireWriter())
-        request.string(1, "stranger")
-        writer.varint(1, index)
+        request.string(1, "\(start)/\(index + 1)")
+        writer.varint(1, index + 1)
         writer.alwaysBytes(RaftRequestView.Kind.put.rawValue, request.bytes)
-        let entry = Entry(term: 2, index: index, data: writer.bytes)
+        apply(Entry(term: term, index: index + 1, data: writer.bytes), isJournaled: isJournaled)
+    }
+
+    private func apply(_ entry: Entry, isJournaled: Bool) {
+        log.append(entry)
         _ = applier.apply(entry, now: 0)
         history.note(entry)
-        journal.record(
-            entry, revision: applier.store.currentRevision, history: history, now: now, effect: applier.effect)
+        if isJournaled {
+            journal.record(
+                entry, revision: applier.store.currentRevision, history: history, now: now, effect: applier.effect)
+        }
         _ = applier.takeCommits()
     }
 

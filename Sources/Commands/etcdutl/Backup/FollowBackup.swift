@@ -172,45 +172,18 @@ extension RestoreBackup {
             try progress($0, $1)
             try reserve.check(adding: 0)
         }
+        var failure: (any Error)?
         do {
             if standby.replay != nil { try StoreProbe(plainStore).wait(or: interrupted, check: check) }
             try standby.catchUp(surveys: true)
-        } catch let error where !(error is StandbyFailure) && standby.replay != nil {
+        } catch {
             try check()
-            endProgress()
-            // The operator can mend all else, and would otherwise lose writes that the backup has.
-            // Silence says nothing where the follower has not found the backup.
-            let isGone = isFollowedStore && (error as? ObjectStoreError)?.isSilence == true
-            let isFinal = isGone && !standby.isBehind
-            let hasRival = standby.findings.hasRival && line == nil
-            let isMistake = standby.missesItsLine || hasRival || !isFinal
-            if isGone, isMistake {
-                complain(
-                    "when the standby last saw the backup, it had \(hasRival ? "another history" : "another newest state")"
-                )
-            }
-            if isMistake, target == .newest, let moment = standby.replay?.moment {
-                throw CommandFailure(
-                    .error,
-                    "the standby cannot catch up: \(error)\ncheck the URL, the credentials, the key and --timeline, or take over at "
-                        + "\(moment) of timeline \(standby.lineNumber) with --at-index \(moment.index)")
-            }
-            complain("warning: there may be a newer state, but the standby is used as it is: \(error)")
+            failure = error
         }
         endProgress()
+        try standby.approveTakeover(after: failure, isFollowedStore: isFollowedStore) { complain($0) }
         guard let state = standby.replay.map(State.init), let origin = standby.origin else {
-            throw CommandFailure(.error, "the standby has no state yet")
-        }
-        guard standby.hasChosenHistory else {
-            throw CommandFailure(
-                .error, "the standby has timeline \(standby.lineNumber), and could not move to --timeline")
-        }
-        guard target == .newest || target == .index(state.moment.index) else {
-            throw CommandFailure(.error, "the standby would take over at \(state.moment), not at --at-index")
-        }
-        // Removing a drill's folder by hand is a way to choose, but so could a successor be lost.
-        if line == nil, case let highest = standby.findings.highestRevision, highest > state.moment.revision {
-            complain("warning: the standby has seen revision \(highest) in a backup, perhaps of another history")
+            preconditionFailure("a standby without a state was approved")
         }
         standby.close()
         try write(

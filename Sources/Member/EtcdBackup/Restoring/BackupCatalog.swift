@@ -39,6 +39,9 @@ package struct LineContents {
     package var problems: [BackupError] = []
 
     package var line: BackupLine { end.line }
+    var id: UInt64 { line.opening.lineID }
+    /// An entry that the line has reached, also if its files cannot be read.
+    var reach: UInt64 { max(end.reach, files.reach) }
     /// The first and the last moment that can be restored, if the files between them are whole.
     package var span: (from: Moment, to: Moment)? {
         guard let first = bases.first?.end, let last = bases.last?.end else { return nil }

@@ -7,14 +7,12 @@ package final class Standby {
     /// Surveys that pass before the same bases are downloaded again: some minutes.
     private static let surveysBetweenAttempts = 30
     /// Far above the length of the origin and of the findings.
-    private static let smallFileLimit = 16 << 10
+    private static let smallFileLimit = 64 << 10
 
     /// The header of the base that the database began as, with the moment that it has reached.
     package private(set) var origin: BackupHeader?
     package private(set) var replay: Replay?
     package private(set) var findings = StandbyFindings()
-    /// Whether the last survey did not find this standby's line, or could not read it, as with a wrong URL or key.
-    package private(set) var missesItsLine = false
     /// Set for a takeover, which may yet be refused: another line's database then lies beside the standby's, until ``discardTrial()``.
     package var takeover: RestoreTarget?
     /// See ``BackupRestoration/willWrite``.
@@ -24,14 +22,17 @@ package final class Standby {
     package var checksEffects = true
     package var database: String { isOnTrial ? trial : directory + "/" + Self.fileName(origin) }
     /// Whether its state is of the history that the operator has chosen, if any.
-    package var hasChosenHistory: Bool {
-        isOnTrial || number.map { $0 == lineNumber || findings.lines.contains($0) } ?? true
+    var hasChosenHistory: Bool {
+        guard let wanted else { return true }
+        return !findings.reusedNumbers.contains(wanted)
+            && (isOnTrial || wanted == lineNumber || findings.ownNumbers.contains(wanted))
     }
+    /// The operator's `--timeline`.
+    let wanted: Int?
 
     private var archive: BackupArchive
     private let directory: String
     private let disk: any Disk
-    private let number: Int?
     private var trial: String { directory + "/trial" }
     private var isOnTrial = false
     private var following: (line: BackupLine, walk: LogWalk)?
@@ -44,7 +45,7 @@ package final class Standby {
 
     /// `line` chooses a history, along which it moves as ``Succession`` says.
     package init(_ archive: BackupArchive, line: Int?, directory: String, on disk: any Disk) throws {
-        (self.archive, number, self.directory, self.disk) = (archive, line, directory, disk)
+        (self.archive, wanted, self.directory, self.disk) = (archive, line, directory, disk)
         // Only this standby's own thread lists through its copy.
         nonisolated(unsafe) let noteNames = { [weak self] (page: ObjectPage) in _ = try self?.noteNames(in: page) }
         self.archive.didList = { try noteNames($0) }
@@ -103,29 +104,24 @@ package final class Standby {
         if !surveys, following != nil || attempt?.bases.isEmpty == false { return try takeNextFiles() }
         // Names before any download, since they may be all that a failing store gives.
         if following == nil, origin != nil { _ = try archive.list(lineNumber) }
-        let before = findings.reaches
+        let before = findings.reaches + (origin.map { [StandbyFindings.Reach($0)] } ?? [])
         let catalog = try BackupCatalog(archive)
-        try note { $0.highestRevision = max($0.highestRevision, catalog.highestRevision) }
-        missesItsLine = !catalog.lines.contains { isOwn($0) && !$0.isUnreadable }
         // What it has seen is noted before the work, which the store's failure or a kill may end anywhere.
-        if missesItsLine, origin != nil { try note { $0.isBehind = true } }
-        try noteHistory(in: catalog)
+        let relatives = try note(catalog)
         // Its own line comes first, whatever else has appeared at the URL.
         var failure: BackupError?
-        if let own = catalog.lines.first(where: isOwn), let index = replay?.moment.index {
+        if let own = relatives?.own, let index = replay?.moment.index {
             following = following ?? (own.line, LogWalk(archive, own.line, after: index, origin: origin))
-            if own.end.end != replay?.moment { try note { $0.isBehind = true } }
             try following?.walk.checkHistory(of: own.end.last)
             do { try take(own.files) } catch let error as BackupError { failure = error }
         }
         defer { surveyedAt = replay?.moment.index }
-        let succession = try Succession(
-            catalog, own: lineNumber, origin: origin, wanted: number.map { hasChosenHistory ? lineNumber : $0 })
-        if succession.keepsHistory, succession.line != lineNumber || failure != nil { try note { $0.isBehind = true } }
+        let succession = try Succession(catalog, relatives, findings, wanted: wanted)
+        if succession.keepsHistory, !isOwn(succession.next) || failure != nil { try note { $0.isBehind = true } }
         try move(as: succession, in: catalog, after: failure)
         if succession.keepsHistory { try checkReaches(of: before, in: catalog) }
         if !isOnTrial {
-            try noteHistory(in: catalog)
+            _ = try note(catalog)
             try note { $0.isBehind = false }
         }
         if let doubt = succession.doubt { throw doubt }
@@ -133,13 +129,10 @@ package final class Standby {
 
     /// Throws if a line that the standby has not left behind has lost some of what was seen in it, and has not expired.
     private func checkReaches(of seen: [StandbyFindings.Reach], in catalog: BackupCatalog) throws {
-        for reach in seen where !hasPassed(reach) {
-            let contents = catalog.lines.first { $0.line.opening.lineID == reach.lineID }
-            if let contents, max(contents.end.end.index, Self.newestEntry(of: contents.files.sizes.keys)) >= reach.index
-            {
-                continue
-            }
-            guard try archive.list(reach.number).files.hasExpired else {
+        guard let origin else { return }
+        for reach in seen where !reach.isPassed(by: origin) {
+            if catalog.lines.contains(where: { $0.id == reach.lineID && $0.reach >= reach.index }) { continue }
+            guard try archive.isRemoved(reach.number) else {
                 try note { $0.isBehind = true }
                 throw BackupError.refused(
                     "timeline \(reach.number) has had entry \(reach.index), but its file is gone, or this is an old copy of the backup"
@@ -149,71 +142,36 @@ package final class Standby {
         }
     }
 
-    /// By entries, since the numbers of lines begin again at another URL.
-    private func hasPassed(_ reach: StandbyFindings.Reach) -> Bool {
-        reach.lineID != origin?.lineID && reach.index <= replay?.moment.index ?? 0
-    }
-
     /// A name that promises later changes is on disk before anything else is asked, so that no failure or kill makes a takeover
     /// forget it.
     private func noteNames(in page: ObjectPage) throws {
-        guard replay != nil else { return }
-        let own = lineNumber
-        var files: [BackupFile] = []
+        guard let index = replay?.moment.index else { return }
+        var files = LineFiles()
         for object in page.objects {
-            guard let line = BackupLine.number(of: object.name), line >= own,
+            guard let line = BackupLine.number(of: object.name),
                 let file = BackupFile.parse(object.name.dropFirst(BackupLine.folder(line).count))?.file
             else { continue }
-            if line == own {
-                files.append(file)
-            } else if file != .expired, !findings.lines.contains(line) {
+            if line == lineNumber {
+                files.sizes[file] = object.size
+            } else if file != .expired, !findings.listedNumbers.contains(line) {
                 try note { $0.isBehind = true }
             }
         }
-        guard case let newest = Self.newestEntry(of: files), newest > replay?.moment.index ?? .max else { return }
+        guard case let newest = files.reach, newest > index else { return }
         // Until the line is known to be its own, the names may be another cluster's.
         guard let line = following?.line else { return try note { $0.isBehind = true } }
         try note { $0.note(line, reaching: newest) }
     }
 
-    /// By their names alone, which needs no key.
-    private static func newestEntry(of files: some Sequence<BackupFile>) -> UInt64 {
-        let entries = files.map { file -> UInt64 in
-            switch file {
-            case .log(let entry), .merged(_, let entry, _): entry
-            case .info(let base): base.index
-            case .line, .expired, .start, .database: 0
-            }
-        }
-        return entries.max() ?? 0
-    }
-
-    private var lacksListed: Bool {
-        findings.reaches.contains { $0.lineID == origin?.lineID && $0.index > replay?.moment.index ?? .max }
-    }
-
     /// Whether it has seen signs of a later state than its own.
-    package var isBehind: Bool { findings.isBehind || lacksListed }
+    package var isBehind: Bool {
+        findings.isBehind || findings.reaches.contains { $0.index > replay?.moment.index ?? .max }
+    }
 
-    private func noteHistory(in catalog: BackupCatalog) throws {
-        guard let origin else { return }
-        let present = catalog.lines.first(where: isOwn)?.end
-        // Its own line may have expired or been deleted.
-        let last =
-            present ?? LineEnd(line: BackupLine(number: lineNumber, opening: origin), head: origin, hasBase: true)
-        try note {
-            for heir in catalog.heirs(of: last) where heir.hasHadBase {
-                $0.note(heir.line, reaching: Self.newestEntry(of: heir.files.sizes.keys))
-            }
-            $0.reaches.removeAll(where: hasPassed)
-        }
-        guard let own = present else { return }
-        let ends = catalog.lines.map(\.end)
-        let doubt = try Succession(catalog, own: lineNumber, origin: origin, wanted: nil).doubt
-        try note {
-            $0.hasRival = doubt != nil
-            for end in Ancestry(ends).ancestors(of: own, among: ends) + [own] { $0.add(end.line.number) }
-        }
+    private func note(_ catalog: BackupCatalog) throws -> Relatives? {
+        let relatives = origin.map { Relatives(of: $0, in: catalog) }
+        try note { $0.note(catalog, relatives) }
+        return relatives
     }
 
     private func note(_ change: (inout StandbyFindings) -> Void) throws {
@@ -225,7 +183,7 @@ package final class Standby {
 
     /// Begins anew from a base of the next line, if that is needed. `failure` is what has kept the standby from the end of its own.
     private func move(as succession: Succession, in catalog: BackupCatalog, after failure: BackupError?) throws {
-        var restoration = try BackupRestoration(archive, catalog, target: .newest, line: succession.line)
+        var restoration = try BackupRestoration(archive, catalog, target: .newest, line: succession.next.line.number)
         (restoration.progress, restoration.checksEffects) = (progress, checksEffects)
         restoration.willWrite = willWrite
         let contents = restoration.contents
@@ -256,7 +214,7 @@ package final class Standby {
         }
     }
 
-    private func isOwn(_ contents: LineContents) -> Bool { contents.line.opening.lineID == origin?.lineID }
+    private func isOwn(_ contents: LineContents) -> Bool { contents.id == origin?.lineID }
 
     private func begin(_ restoration: BackupRestoration, keepsHistory: Bool) throws {
         let path = directory + "/next"
@@ -275,7 +233,7 @@ package final class Standby {
             (origin, isOnTrial) = (header, true)
             return try open()
         }
-        if !keepsHistory { try note { ($0.lines, $0.reaches) = ([], []) } }
+        if !keepsHistory { try note { $0.forgetHistory() } }
         let old = origin == nil ? nil : database
         let new = directory + "/" + Self.fileName(header)
         close()
@@ -301,7 +259,7 @@ package final class Standby {
             try take(files)
         } catch {
             // No name tells where the last file ends.
-            if !lacksListed { try note { $0.isBehind = true } }
+            if !isBehind { try note { $0.isBehind = true } }
             throw error
         }
     }

@@ -14,18 +14,57 @@ package struct StandbyFindings: Equatable {
     /// How far its own line, and each that continues it, was seen to go. The store must not go back behind that.
     var reaches: [Reach] = []
     /// The numbers of lines that lead to the standby's state. They name its history also after they have expired.
-    var lines: [Int] = []
+    private(set) var ownNumbers: Set<Int> = []
+    /// Those of them that were last seen on a line of another history, as in a store that has begun again.
+    private(set) var reusedNumbers: Set<Int> = []
+    /// The numbers of all lines at the last survey.
+    private(set) var listedNumbers: Set<Int> = []
+    /// The IDs of other histories' lines that came before the one on which the standby began. They are no rivals.
+    private(set) var earlier: [UInt64]?
 
     init() {}
 
-    mutating func add(_ line: Int) {
-        if !lines.contains(line), lines.count < Self.lineLimit { lines.append(line) }
+    /// Records a survey. `relatives` is nil for a standby without a state.
+    mutating func note(_ catalog: BackupCatalog, _ relatives: Relatives?) {
+        highestRevision = max(highestRevision, catalog.highestRevision)
+        guard let relatives else { return }
+        let origin = relatives.origin
+        if relatives.own?.end.end != origin.end || relatives.own?.isUnreadable == true { isBehind = true }
+        // Another cluster's backup says no more than that.
+        guard !relatives.heirs.isEmpty else { return }
+        func numbers(_ lines: [LineContents]) -> Set<Int> { Set(lines.suffix(Self.lineLimit).map(\.line.number)) }
+        listedNumbers = numbers(catalog.lines)
+        let all = ownNumbers.union(numbers(relatives.ancestors)).sorted()
+        ownNumbers = Set(all.prefix(Self.lineLimit) + [Reach(origin).number])
+        reusedNumbers = reusedNumbers.subtracting(listedNumbers).union(
+            ownNumbers.intersection(numbers(relatives.strangers)))
+        if earlier == nil, let own = relatives.own {
+            earlier = relatives.strangers.filter { $0.line.number < own.line.number }.suffix(Self.lineLimit).map(\.id)
+        }
+        hasRival =
+            relatives.rival(in: catalog, earlier: earlier ?? []) != nil
+            || catalog.tips(among: relatives.heirs).count > 1
+        for heir in relatives.heirs where heir.hasHadBase { note(heir.line, reaching: heir.reach) }
+        reaches.removeAll { reach in
+            reach.isPassed(by: origin)
+                || relatives.strangers.contains { $0.id == reach.lineID && $0.reach >= reach.index }
+        }
+    }
+
+    /// The operator has chosen another one.
+    mutating func forgetHistory() {
+        let highest = highestRevision
+        self = StandbyFindings()
+        (highestRevision, isBehind) = (highest, true)
     }
 
     struct Reach: Equatable {
         var number: Int
-        var lineID: UInt64
-        var index: UInt64
+        var lineID: UInt64 = 0
+        var index: UInt64 = 0
+
+        /// Whether a standby with this `origin` has left the line behind.
+        func isPassed(by origin: BackupHeader) -> Bool { lineID != origin.lineID && index <= origin.end.index }
     }
 
     /// Only a standby that is stuck has more than two. The last ones count most.
@@ -52,7 +91,11 @@ package struct StandbyFindings: Equatable {
             writer.varint(6, reach.lineID)
             writer.varint(7, reach.index)
         }
-        for line in lines { writer.int64(4, Int64(line)) }
+        for number in ownNumbers.sorted() { writer.int64(4, Int64(number)) }
+        for number in reusedNumbers.sorted() { writer.int64(8, Int64(number)) }
+        for number in listedNumbers.sorted() { writer.int64(9, Int64(number)) }
+        writer.bool(10, earlier != nil)
+        for id in earlier ?? [] { writer.alwaysVarint(11, id) }
         return writer.bytes
     }
 
@@ -63,12 +106,23 @@ package struct StandbyFindings: Equatable {
             case 1: highestRevision = Int64(try reader.bounded(tag))
             case 2: hasRival = try reader.bool(tag)
             case 3: isBehind = try reader.bool(tag)
-            case 4: add(Int(try reader.bounded(tag)))
-            case 5: reaches.append(Reach(number: Int(try reader.bounded(tag)), lineID: 0, index: 0))
+            case 4: ownNumbers.insert(Int(try reader.bounded(tag)))
+            case 5: reaches.append(Reach(number: Int(try reader.bounded(tag))))
             case 6 where !reaches.isEmpty: reaches[reaches.count - 1].lineID = try reader.varint(tag)
             case 7 where !reaches.isEmpty: reaches[reaches.count - 1].index = try reader.varint(tag)
+            case 8: reusedNumbers.insert(Int(try reader.bounded(tag)))
+            case 9: listedNumbers.insert(Int(try reader.bounded(tag)))
+            case 10: earlier = try reader.bool(tag) ? [] : nil
+            case 11 where earlier != nil: earlier?.append(try reader.varint(tag))
             default: try reader.skip(tag)
             }
         }
+    }
+}
+
+extension StandbyFindings.Reach {
+    /// A standby's own state shows how far its line went.
+    init(_ origin: BackupHeader) {
+        self.init(number: BackupLine.number(of: origin.name) ?? 0, lineID: origin.lineID, index: origin.end.index)
     }
 }

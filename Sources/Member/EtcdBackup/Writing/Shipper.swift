@@ -277,7 +277,9 @@ package struct Shipper {
             if let unreadable {
                 notes.append(
                     .unusable(
-                        .refused("the end of timeline \(unreadable) cannot be read; give all members the same key file")
+                        .refused(
+                            "the end of timeline \(unreadable) cannot be read; unless its last file is damaged, give all members the same key file"
+                        )
                     ))
             }
             adopt(LineEnd(line: line, head: line.opening, hasBase: false), readAt: startedAt, now)
@@ -344,6 +346,7 @@ extension BackupArchive {
                 // Since the survey, another line of this number may have been begun and removed. Readers pass over its folder.
                 return .created(try isRemoved(line.number) ? nil : size)
             case .append(let line, let header, let blocks):
+                if try isReplaced(line) { return .lineIsGone }
                 let size = try create(.log(first: header.first), of: line, header, blocks: blocks)
                 return try exists(line) ? .created(size) : .lineIsGone
             }

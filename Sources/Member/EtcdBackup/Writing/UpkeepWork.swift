@@ -66,6 +66,17 @@ package struct SpooledBase {
     }
 }
 
+extension Upkeep.Request {
+    /// The line in whose name it writes or removes files. A merge reads that line's ID in its inputs.
+    fileprivate var changedLine: BackupLine? {
+        switch self {
+        case .publish(let line, _), .scrub(let line, _, _, _), .remove(let line, _, _), .removeLines(let line, _, _):
+            line
+        case .list, .check, .merge: nil
+        }
+    }
+}
+
 /// Carries out what ``Upkeep`` decides.
 extension BackupArchive {
     private static let chunkSize = 1 << 20
@@ -92,6 +103,9 @@ extension BackupArchive {
 
     package func perform(_ request: Upkeep.Request) -> Upkeep.Outcome {
         do {
+            if let line = request.changedLine, try isReplaced(line) {
+                return .failed("timeline \(line.number) was deleted")
+            }
             switch request {
             case .list(let line, let known): return try list(line, known: known)
             case .publish(let line, var header):
