@@ -38,7 +38,7 @@ public final class Defragmentation: @unchecked Sendable {
     public static let usualPiece = (bytes: 512 << 10, records: 2_000)
     /// Bytes that the copy leaves free on the disk: the log's next segment must find room, or the member would stop.
     public static let reservedBytes = 64 << 20
-    /// Every step waits for the disk to take its pages, but only one in so many syncs the copy and its checksums. That bounds
+    /// Every step waits for the disk to take its pages, but only one in so many syncs the copy. That bounds
     /// what the last step finds unwritten, also on a file system that ignores a request to write back.
     private static let stepsPerSync = 64
 

@@ -24,24 +24,27 @@ public final class CompactCopy {
     /// Begins the copy of `source` in a new file at `path`, where there must be no file or an empty one. The page size
     /// and the kind of free list are the original's. Throws what opening throws.
     public convenience init(of source: Database, at path: String, on disk: any Disk) throws(BoltError) {
-        try self.init(of: source, at: path, on: disk, checksums: nil)
+        try self.init(of: source, at: path, on: disk, checksums: nil, isTemporary: false)
     }
 
     /// Begins a copy that will replace `source`, with checksums if that has some. ``replaceChecksums()`` or
     /// ``discardChecksums()`` ends it.
     package convenience init(replacing source: Database, at path: String, on disk: any Disk) throws(BoltError) {
         let next = source.file.checksums?.place.next
-        try onDisk { () throws(DiskError) in try next?.remove() }
-        try self.init(of: source, at: path, on: disk, checksums: next)
+        if let next, next.disk.exists(next.path) { try onDisk { () throws(DiskError) in try next.remove() } }
+        try self.init(of: source, at: path, on: disk, checksums: next, isTemporary: true)
     }
 
-    private init(of source: Database, at path: String, on disk: any Disk, checksums: ChecksumFile?) throws(BoltError) {
+    private init(of source: Database, at path: String, on disk: any Disk, checksums: ChecksumFile?, isTemporary: Bool)
+        throws(BoltError)
+    {
         self.source = source
         var options = source.options
         options.checksums = checksums
         options.pageSize = source.pageSize
         options.readOnly = false
-        target = try Database(disk: disk, path: path, options: options)
+        target = try Database(
+            disk: disk, path: path, options: options, saved: nil, isTemporary: isTemporary, waitingForLock: nil)
         target.synchronizesCommits = false
     }
 
@@ -78,7 +81,7 @@ public final class CompactCopy {
 
     /// Returns when the chunks so far are on stable storage, so that ``makeDurable()`` has less to wait for.
     public func synchronize() throws(BoltError) {
-        try target.synchronize()
+        try onDisk { () throws(DiskError) in try target.file.file.synchronize() }
     }
 
     /// Returns when the disk has been given their pages, which takes half as long. After an error the copy is useless.

@@ -68,14 +68,18 @@ public final class Database: @unchecked Sendable {
         try self.init(disk: disk, path: path, options: options, saved: nil, waitingForLock: waitingForLock)
     }
 
-    /// The same, with the location where the free pages may have been saved when the file was last closed.
+    /// The same, with the location where the free pages may have been saved when the file was last closed. A file that
+    /// `isTemporary` means nothing until it is synced and renamed, so its creation waits for no sync.
     package init(
-        disk: any Disk, path: String, options: DatabaseOptions, saved: SavedFreeList?, waitingForLock: (() -> Void)?
+        disk: any Disk, path: String, options: DatabaseOptions, saved: SavedFreeList?, isTemporary: Bool = false,
+        waitingForLock: (() -> Void)?
     ) throws(BoltError) {
         let opened = try Self.lockedFile(disk, path, options, waitingForLock)
         var complete = false
         defer { if !complete { opened.close() } }
-        if !options.readOnly { try NewFile.create(opened, disk: disk, pageSize: options.pageSize) }
+        if !options.readOnly {
+            try NewFile.create(opened, disk: disk, pageSize: options.pageSize, synchronizes: !isTemporary)
+        }
         let length = try onDisk { () throws(DiskError) in try opened.size() }
         let (meta, slot, otherIsSame) = try Self.currentMeta(of: opened, length: length)
         self.path = path
@@ -90,7 +94,7 @@ public final class Database: @unchecked Sendable {
             opened, mapLength: options.initialMapLength, checksums: checksums,
             isVerified: checksums.map { $0.origin == .stored || !options.readOnly } ?? false)
         self.writer = PageWriter(pageSize: meta.pageSize)
-        file.inheritedMetaOffset = Int(slot) * meta.pageSize
+        if !isTemporary { file.inheritedMetaOffset = Int(slot) * meta.pageSize }
         let space = file.space(pageSize: meta.pageSize, pageCount: meta.pageCount)
         var free: [UInt64] = []
         var known = options.readOnly ? nil : saved?.take(for: meta, of: opened)
@@ -189,16 +193,11 @@ public final class Database: @unchecked Sendable {
 
     /// Makes all commits so far durable, and every later one before it returns. For the writer.
     func makeDurable() throws(BoltError) {
-        try synchronize()
-        synchronizesCommits = true
-    }
-
-    /// Makes all commits so far durable. For the writer.
-    func synchronize() throws(BoltError) {
         try onDisk { () throws(DiskError) in
             try file.file.synchronize()
             try file.checksums?.synchronize()
         }
+        synchronizesCommits = true
     }
 
     /// Whether `path` still names the file.

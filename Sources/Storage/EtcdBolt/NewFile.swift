@@ -7,11 +7,12 @@ enum NewFile {
     private static let pageCount: UInt64 = 4
 
     /// Writes the first content when `file` is empty or holds what a crash left of an earlier attempt.
-    static func create(_ file: any DiskFile, disk: any Disk, pageSize: Int) throws(BoltError) {
+    static func create(_ file: any DiskFile, disk: any Disk, pageSize: Int, synchronizes: Bool) throws(BoltError) {
         let image = image(pageSize: pageSize)
         guard try isUnfinished(file, image) else { return }
         try onDisk { () throws(DiskError) in
             try file.write(image, at: 0)
+            guard synchronizes else { return }
             try file.synchronize()
             try disk.synchronizeDirectory(directory(of: file.path))
         }

@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdBolt
 import EtcdDisk
+import Synchronization
 import TestSupport
 import Testing
 
@@ -71,6 +72,18 @@ struct DefragmentationTests {
         #expect(backend.fileSize - backend.sizeInUse < 10 * 4096)
         #expect(try backend.snapshot().hash() == hash)
         try model.expect(backend)
+    }
+
+    @Test("of a small file takes no more syncs than etcd's six, which count on a slow disk")
+    func syncs() throws {
+        let syncs = Mutex(0)
+        let disk = MemoryDisk { if $0.operation.hasSuffix("sync") { syncs.withLock { $0 += 1 } } }
+        let options = BackendOptions(checksums: ChecksumFile(disk: disk, path: "sums"))
+        let backend = try Backend(disk: disk, path: "db", options: options)
+        try backend.commitNow()
+        disk.faults.stallsPerThousand = 1_000
+        try backend.defragment()
+        #expect((1...6).contains(syncs.withLock { $0 }))
     }
 
     @Test("comes to an end however much is written meanwhile")
@@ -169,7 +182,7 @@ struct DefragmentationTests {
                 try model.expect(try Backend(disk: disk, path: "db"))
             }
         }
-        #expect(operation > 30)
+        #expect(operation > 25)
         #expect(fatal <= 2)
     }
 
@@ -213,7 +226,7 @@ struct DefragmentationTests {
             try backend.defragment()
             #expect(try BackendModel.contents(of: backend) == found)
         }
-        #expect(operation > 60)
+        #expect(operation > 50)
     }
 
     @Test("gives one who waits for the lock the new file, and leaves the old one as it was")
