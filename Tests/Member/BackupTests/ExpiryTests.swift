@@ -142,12 +142,16 @@ import Testing
         ] as [([(Character, ClosedRange<UInt64>)], Int, Int, Bool)])
     func whereAStandbyMoves(lines: [(Character, ClosedRange<UInt64>)], own: Int, next: Int, isInDoubt: Bool) throws {
         let made = try lines.enumerated().map { try line($0 + 1, $1.0, $1.1) }
-        let succession = try Succession(
-            BackupCatalog(site.archive), own: own, origin: made[own - 1].opening, wanted: nil)
-        #expect(succession.line == next)
-        #expect((succession.doubt != nil) == isInDoubt)
-        let chosen = try Succession(BackupCatalog(site.archive), own: own, origin: made[own - 1].opening, wanted: own)
-        #expect(chosen.line == next && chosen.doubt == nil)
+        let catalog = try BackupCatalog(site.archive)
+        let relatives = Relatives(of: made[own - 1].opening, in: catalog)
+        var findings = StandbyFindings()
+        findings.note(catalog, relatives)
+        #expect(try findings.encoded.withUnsafeBytes { try StandbyFindings(decoding: $0) } == findings)
+        let succession = try Succession(catalog, relatives, findings, wanted: nil)
+        #expect(succession.next.line.number == next)
+        #expect((succession.doubt != nil) == isInDoubt && findings.hasRival == isInDoubt)
+        let chosen = try Succession(catalog, relatives, findings, wanted: own)
+        #expect(chosen.next.line.number == next && chosen.doubt == nil)
     }
 
     @Test func whatALateWriterAddsToAnExpiredLineIsIgnoredAndRemoved() throws {

@@ -167,8 +167,9 @@ import Testing
         for name in names("000001/") where name != "000001/line" { site.store.objects[name] = [0] }
         let catalog = try BackupCatalog(site.archive)
         #expect((try? catalog.line(for: .newest).line.number) == (goesFurther ? nil : 2))
-        let standby = try Succession(catalog, own: 2, origin: catalog.lines[1].end.last, wanted: nil)
-        #expect((standby.doubt != nil) == goesFurther)
+        var findings = StandbyFindings()
+        findings.note(catalog, Relatives(of: catalog.lines[1].end.last, in: catalog))
+        #expect(findings.hasRival == goesFurther)
     }
 
     @Test(arguments: [false, true]) func aKeptMomentMayBeDeletedButMustNotVanish(isDeleted: Bool) throws {
