@@ -223,3 +223,26 @@ def test_wrong_flags(member_with, directory, value, reason):
     assert reason in member.log().strip().splitlines()[-1]
 
 
+
+
+@pytest.mark.ours_only
+def test_a_token_that_is_ahead_of_the_member_serves_for_leases(member_with, directory):
+    """As on a follower that has yet to apply a new role."""
+    secret = directory / "secret"
+    secret.write_bytes(os.urandom(40))
+    calls = UserCalls(member_with(None, *flag("HS256", str(secret), "")).start())
+    set_up(calls, ("bob", [(READWRITE, "b", "d")]))
+    calls("bob", "Lease.LeaseGrant", ID=1, TTL=600)
+    calls("bob", "KV.Put", key=b"b", lease=1)
+    head, body = claims(calls.tokens["bob"])
+
+    def encode(part: bytes) -> str:
+        return base64.urlsafe_b64encode(part).decode().rstrip("=")
+
+    for name in ("bob", "nobody"):
+        later = body | {"username": name, "revision": body["revision"] + 1}
+        message = ".".join(encode(json.dumps(part).encode()) for part in (head, later))
+        calls.use(name, f"{message}.{encode(hmac.digest(secret.read_bytes(), message.encode(), 'sha256'))}")
+    assert list(calls("bob", "Lease.LeaseTimeToLive", ID=1, keys=True).keys) == [b"b"]
+    assert calls("nobody", "Lease.LeaseTimeToLive", ID=1, keys=True).code == "PERMISSION_DENIED"
+    calls.close()

@@ -32,7 +32,8 @@ struct LeasePermissions {
         refusal { () throws(EtcdError) in
             let state = state
             let caller = caller.carried(to: state)
-            guard caller.revision == state.revision else { throw .authOldRevision }
+            // A signed token may be newer than what this member has applied.
+            guard caller.revision >= state.revision else { throw .authOldRevision }
             if state.isRoot(caller) { return }
             var keys: [[UInt8]] = []
             try report?.forEachKey { keys.append($0) }

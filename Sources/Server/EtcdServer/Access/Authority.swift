@@ -187,9 +187,16 @@ final class Authority: Sendable {
     /// Whether the token of `call` comes from a log entry that this member has not applied yet, because the client has
     /// just logged in with another member.
     func isAhead(_ call: some Identifiable) -> Bool {
-        guard isEnabled, case .simple(let tokens) = provider, let token = Self.token(in: call.metadata),
-            let index = SimpleTokens.index(of: token)
-        else { return false }
+        guard isEnabled, let token = Self.token(in: call.metadata) else { return false }
+        if case .web = provider {
+            // A signed token needs no entry, but its user does.
+            let state = publisher.latest
+            guard let caller = try? caller(holding: token, state), caller.revision > state.revision else {
+                return false
+            }
+            return state.user(caller.user)?.roles.isEmpty ?? true
+        }
+        guard case .simple(let tokens) = provider, let index = SimpleTokens.index(of: token) else { return false }
         // The order matters: a token is stored before its entry counts as applied.
         let applied = status.appliedIndex.load(ordering: .acquiring)
         // In most versions the index at the end of a token is the one before its entry's.
