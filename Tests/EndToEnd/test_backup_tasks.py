@@ -539,3 +539,25 @@ def test_a_bucket_behind_a_proxy(member_with, directory, monkeypatch):
         monkeypatch.setenv("HTTPS_PROXY", f"u:hunter2@{proxy}")
         said = utl("backup", "list", store.url()).stderr
         assert "status 407" in said and "hunter2" not in said, said
+
+
+def test_a_timeline_that_shows_no_history_may_be_the_standbys(with_standby, url, directory):
+    go_on_encrypted(with_standby)
+    (directory / "backup/000002/line").unlink()
+    restore = ["backup", "restore", url, "--data-dir", directory / "standby", "--timeline", 1]
+    assert "timeline 2 may continue" in utl(*restore).stderr
+    assert "timeline 2 at revision 3 " in succeeds(*restore, "--key-file", KEY)
+
+
+def test_a_standby_remembers_how_far_other_histories_went(backing_up, url, directory):
+    earlier = backing_up()
+    backing_up().stop()
+    with following(url, directory / "standby", "--timeline", 2) as says:
+        says("following line 2")
+    shutil.copytree(directory / "backup", directory / "copy")
+    typed(earlier, "put a 1")
+    earlier.stop()
+    restore = ["backup", "restore", "--data-dir", directory / "standby"]
+    assert "timeline 1 is another history" in utl(*restore, url).stderr
+    assert "timeline 1 has had entry" in utl(*restore, f"file://{directory}/copy", "--timeline", 1).stderr
+    assert "timeline 1 at revision 2 " in succeeds(*restore, url, "--timeline", 1)

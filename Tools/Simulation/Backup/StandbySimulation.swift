@@ -1,11 +1,12 @@
 import EtcdBackup
+import EtcdDataDirectory
 import EtcdDisk
 import EtcdObjectStore
 
 /// A standby whose store is emptied, goes back and falls silent, while clusters are copied, restarted and begun anew at its URL.
 /// As in ``HistoriesCheck``, one state leads to another only if that has all its keys.
 package final class StandbySimulation {
-    private typealias Line = (number: Int, id: UInt64, keys: Set<String>)
+    private typealias Line = (number: Int, keys: Set<String>)
 
     private let seed: UInt64
     private let recorder = Recorder(trace: nil)
@@ -20,8 +21,8 @@ package final class StandbySimulation {
     /// The follower's `--timeline`, and whether it has once reached that history.
     private var (flag, hasChosen) = (Int?.none, true)
     private var keys: Set<String> = []
-    /// The lines at the last survey, and the IDs of those that were there when the standby began its history.
-    private var (seen, earlier) = ([Line](), Set<UInt64>())
+    /// The lines at the last survey, and the states of those that were there when the standby began its history.
+    private var (seen, earlier) = ([Line](), Set<Set<String>>())
     private var listed: [Int] = []
     /// Whether there was only one history, and the store has lost nothing that was not written again.
     private var isPlain = true
@@ -63,7 +64,9 @@ package final class StandbySimulation {
         let started = try StrangerCluster(
             archive, clusterID: 1, pace: BackupPace(), retention: 0, start: starts,
             past: cluster?.log.dropLast(lost) ?? [])
-        if gap { started.put(isJournaled: false) }
+        let isLong = gap && random.one(in: 12)
+        if isLong { isPlain = false }
+        if gap { started.skip(terms: isLong ? Lineage.maximumTerms : 1) }
         try started.run(writes: 1 + random.below(3), timeOfDay: MemberProcess.epoch)
         return started
     }
@@ -108,7 +111,7 @@ package final class StandbySimulation {
         if !store.isAway {
             listed = try BackupCatalog(archive).lines.map(\.line.number)
             let ends = try HistoriesCheck(archive: archive).ends()
-            seen = try ends.sorted { $0.key < $1.key }.map { ($0, try archive.line($0).opening.lineID, $1) }
+            seen = ends.sorted { $0.key < $1.key }.map { ($0, $1) }
         }
         do {
             try standby.catchUp(surveys: true)
@@ -136,7 +139,7 @@ package final class StandbySimulation {
         steps.append("follow \(flag ?? 0): line \(standby.lineNumber), \(failure.map { "\($0)" } ?? "fine")")
         let before = exchange(&keys, with: try standby.replay.map(HistoriesCheck.keys) ?? [])
         try require(!hasChosen || before.isSubset(of: keys), "the standby has given up keys")
-        if !hasChosen { earlier.formUnion(seen.map(\.id)) }
+        if !hasChosen { earlier.formUnion(seen.map(\.keys)) }
         hasChosen = hasChosen || failure == nil
     }
 
@@ -161,7 +164,7 @@ package final class StandbySimulation {
         let named = seen.first { $0.number == wanted }?.keys ?? (listed.contains(wanted ?? 0) ? [] : keys)
         try require(named.isSubset(of: state), "a takeover has another history than was asked for")
         try require(!seen.contains { state.isStrictSubset(of: $0.keys) }, "a takeover drops later changes")
-        let hasRival = seen.contains { !$0.keys.isSubset(of: state) && !earlier.contains($0.id) }
+        let hasRival = seen.contains { !$0.keys.isSubset(of: state) && !earlier.contains(where: $0.keys.isSubset) }
         try require(wanted != nil || !hasRival, "a takeover chooses between two histories")
     }
 

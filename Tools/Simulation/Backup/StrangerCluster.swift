@@ -20,7 +20,7 @@ final class StrangerCluster {
     private(set) var log: [Entry] = []
     private var index: UInt64 { UInt64(log.count) }
     private let start: UInt64
-    private let term: UInt64
+    private var term: UInt64
     private var now: Int64 = 0
     private var lines: [BackupLine] = []
     private let clock = Time()
@@ -70,7 +70,15 @@ final class StrangerCluster {
         }
     }
 
-    func put(isJournaled: Bool = true) {
+    /// Each of so many leaders puts a key that the journal loses.
+    func skip(terms: Int) {
+        for _ in 0..<terms {
+            term += 1
+            put(isJournaled: false)
+        }
+    }
+
+    private func put(isJournaled: Bool = true) {
         var (request, writer) = (WireWriter(), WireWriter())
         request.string(1, "\(start)/\(index + 1)")
         writer.varint(1, index + 1)

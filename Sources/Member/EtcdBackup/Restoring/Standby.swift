@@ -7,7 +7,7 @@ package final class Standby {
     /// Surveys that pass before the same bases are downloaded again: some minutes.
     private static let surveysBetweenAttempts = 30
     /// Far above the length of the origin and of the findings.
-    private static let smallFileLimit = 64 << 10
+    private static let smallFileLimit = 128 << 10
 
     /// The header of the base that the database began as, with the moment that it has reached.
     package private(set) var origin: BackupHeader?
@@ -105,6 +105,7 @@ package final class Standby {
         // Names before any download, since they may be all that a failing store gives.
         if following == nil, origin != nil { _ = try archive.list(lineNumber) }
         let before = findings.reaches + (origin.map { [StandbyFindings.Reach($0)] } ?? [])
+        let strangers = findings.strangers
         let catalog = try BackupCatalog(archive)
         // What it has seen is noted before the work, which the store's failure or a kill may end anywhere.
         let relatives = try note(catalog)
@@ -119,10 +120,10 @@ package final class Standby {
         let succession = try Succession(catalog, relatives, findings, wanted: wanted)
         if succession.keepsHistory, !isOwn(succession.next) || failure != nil { try note { $0.isBehind = true } }
         try move(as: succession, in: catalog, after: failure)
-        if succession.keepsHistory { try checkReaches(of: before, in: catalog) }
+        try checkReaches(of: succession.keepsHistory ? before : strangers, in: catalog)
         if !isOnTrial {
             _ = try note(catalog)
-            try note { $0.isBehind = false }
+            try note { $0.isBehind = succession.mayGoOn }
         }
         if let doubt = succession.doubt { throw doubt }
     }
@@ -160,7 +161,7 @@ package final class Standby {
         guard case let newest = files.reach, newest > index else { return }
         // Until the line is known to be its own, the names may be another cluster's.
         guard let line = following?.line else { return try note { $0.isBehind = true } }
-        try note { $0.note(line, reaching: newest) }
+        try note { $0.reaches.note(line, reaching: newest) }
     }
 
     /// Whether it has seen signs of a later state than its own.
@@ -189,7 +190,8 @@ package final class Standby {
         let contents = restoration.contents
         if let moment = replay?.moment, let origin {
             if !isOwn(contents) {
-                if hasChosenHistory, takeover == .index(moment.index) { return }
+                // The line goes into the new cluster's ID, so one that is named is restored also at the same entry.
+                if hasChosenHistory, takeover == .index(moment.index), wanted != contents.line.number { return }
                 // Two lines that are both written take turns at being ahead, and each move costs a whole base.
                 let overlaps = contents.end.start.index < moment.index
                 if hasChosenHistory, failure == nil, overlaps, (surveyedAt ?? moment.index) != moment.index { return }

@@ -3,7 +3,7 @@ import EtcdWireFormat
 /// What a standby's surveys have found. It is kept on disk for a takeover that cannot reach the store.
 package struct StandbyFindings: Equatable {
     /// Far more lines than a history has within a retention, and few enough for one small file.
-    private static let lineLimit = 1_000
+    fileprivate static let lineLimit = 1_000
 
     /// The highest revision seen in any line.
     package var highestRevision: Int64 = 0
@@ -13,13 +13,15 @@ package struct StandbyFindings: Equatable {
     package var isBehind = false
     /// How far its own line, and each that continues it, was seen to go. The store must not go back behind that.
     var reaches: [Reach] = []
+    /// The same for the lines of other histories, by their files' names.
+    private(set) var strangers: [Reach] = []
     /// The numbers of lines that lead to the standby's state. They name its history also after they have expired.
     private(set) var ownNumbers: Set<Int> = []
     /// Those of them that were last seen on a line of another history, as in a store that has begun again.
     private(set) var reusedNumbers: Set<Int> = []
     /// The numbers of all lines at the last survey.
     private(set) var listedNumbers: Set<Int> = []
-    /// The IDs of other histories' lines that came before the one on which the standby began. They are no rivals.
+    /// The IDs of other histories' lines that came before the one on which the standby began. They are no rivals until they grow.
     private(set) var earlier: [UInt64]?
 
     init() {}
@@ -41,10 +43,14 @@ package struct StandbyFindings: Equatable {
         if earlier == nil, let own = relatives.own {
             earlier = relatives.strangers.filter { $0.line.number < own.line.number }.suffix(Self.lineLimit).map(\.id)
         }
+        for stranger in relatives.strangers where stranger.id != 0 {
+            let hasGrown = strangers.note(stranger.line, reaching: stranger.files.reach)
+            if hasGrown { earlier?.removeAll { $0 == stranger.id } }
+        }
         hasRival =
             relatives.rival(in: catalog, earlier: earlier ?? []) != nil
             || catalog.tips(among: relatives.heirs).count > 1
-        for heir in relatives.heirs where heir.hasHadBase { note(heir.line, reaching: heir.reach) }
+        for heir in relatives.heirs where heir.hasHadBase { reaches.note(heir.line, reaching: heir.reach) }
         reaches.removeAll { reach in
             reach.isPassed(by: origin)
                 || relatives.strangers.contains { $0.id == reach.lineID && $0.reach >= reach.index }
@@ -67,20 +73,6 @@ package struct StandbyFindings: Equatable {
         func isPassed(by origin: BackupHeader) -> Bool { lineID != origin.lineID && index <= origin.end.index }
     }
 
-    /// Only a standby that is stuck has more than two. The last ones count most.
-    private static let reachLimit = 64
-
-    mutating func note(_ line: BackupLine, reaching index: UInt64) {
-        if let known = reaches.firstIndex(where: { $0.lineID == line.opening.lineID }) {
-            reaches[known].index = max(reaches[known].index, index)
-        } else {
-            reaches =
-                reaches.suffix(Self.reachLimit - 1) + [
-                    Reach(number: line.number, lineID: line.opening.lineID, index: index)
-                ]
-        }
-    }
-
     var encoded: [UInt8] {
         var writer = WireWriter()
         writer.int64(1, highestRevision)
@@ -90,6 +82,11 @@ package struct StandbyFindings: Equatable {
             writer.alwaysVarint(5, UInt64(reach.number))
             writer.varint(6, reach.lineID)
             writer.varint(7, reach.index)
+        }
+        for reach in strangers {
+            writer.alwaysVarint(12, UInt64(reach.number))
+            writer.varint(13, reach.lineID)
+            writer.varint(14, reach.index)
         }
         for number in ownNumbers.sorted() { writer.int64(4, Int64(number)) }
         for number in reusedNumbers.sorted() { writer.int64(8, Int64(number)) }
@@ -114,9 +111,27 @@ package struct StandbyFindings: Equatable {
             case 9: listedNumbers.insert(Int(try reader.bounded(tag)))
             case 10: earlier = try reader.bool(tag) ? [] : nil
             case 11 where earlier != nil: earlier?.append(try reader.varint(tag))
+            case 12: strangers.append(Reach(number: Int(try reader.bounded(tag))))
+            case 13 where !strangers.isEmpty: strangers[strangers.count - 1].lineID = try reader.varint(tag)
+            case 14 where !strangers.isEmpty: strangers[strangers.count - 1].index = try reader.varint(tag)
             default: try reader.skip(tag)
             }
         }
+    }
+}
+
+extension [StandbyFindings.Reach] {
+    /// Returns whether the line was known, and has grown.
+    @discardableResult
+    mutating func note(_ line: BackupLine, reaching index: UInt64) -> Bool {
+        let reach = Element(number: line.number, lineID: line.opening.lineID, index: index)
+        guard let known = firstIndex(where: { $0.lineID == reach.lineID }) else {
+            self = suffix(StandbyFindings.lineLimit - 1) + [reach]
+            return false
+        }
+        guard self[known].index < index else { return false }
+        self[known] = reach
+        return true
     }
 }
 

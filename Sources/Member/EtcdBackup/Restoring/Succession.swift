@@ -5,6 +5,8 @@ struct Succession {
     let keepsHistory: Bool
     /// Why the standby's history may not be the one that the operator wants; nil if nothing suggests that.
     private(set) var doubt: BackupError?
+    /// Whether the history of `next` may go on in a line that does not show it.
+    let mayGoOn: Bool
 
     /// `relatives` is nil for a standby without a state. `wanted` is any line of the history that the operator has chosen.
     init(_ catalog: BackupCatalog, _ relatives: Relatives?, _ findings: StandbyFindings, wanted: Int?)
@@ -26,6 +28,8 @@ struct Succession {
         }
         self.next = next
         keepsHistory = heirs.contains { $0.line == next.line }
+        let unproven = catalog.lines.last { $0.mayContinue(next) }
+        mayGoOn = unproven != nil
         let rival = wanted == nil ? relatives?.rival(in: catalog, earlier: findings.earlier ?? []) : nil
         if let wanted, findings.reusedNumbers.contains(wanted) {
             // The flag may be as old as the standby, or come from today's list.
@@ -35,6 +39,24 @@ struct Succession {
         } else if let other = rival ?? tips.last(where: { $0.line != next.line }) {
             doubt = catalog.refusal(
                 "timeline \(other.line.number) is another history than this standby's; choose one with --timeline")
+        } else if let number = unproven?.line.number {
+            doubt = catalog.refusal(
+                "timeline \(number) may continue timeline \(next.line.number), but does not show it; choose it with --timeline, "
+                    + "or delete it")
         }
+    }
+}
+
+extension LineContents {
+    /// Whether it goes further than `other`, and is not known to be of another history.
+    fileprivate func mayContinue(_ other: LineContents) -> Bool {
+        let (own, theirs) = (end.last, other.end.last)
+        // Nothing of it can be read.
+        guard id != 0 else { return reach > other.reach }
+        guard reach > other.reach, own.clusterID == theirs.clusterID else { return false }
+        // A forcing without an index only stands for a past that is not known.
+        if let forcing = own.history?.forcing, forcing != theirs.history?.forcing, forcing.index > 0 { return false }
+        guard let history = own.history, let earlier = theirs.history else { return end.start.index >= other.reach }
+        return !history.contradicts(earlier)
     }
 }
