@@ -65,11 +65,17 @@ import Testing
         ("100:100 101:9000 102:102", "100 101-9000 102"),
         // Corrections, long after the start and soon after it.
         ("5000:5060 6000:6060 7000:7060", "5000-5060 6000-6060 7060"), ("2:502 9:509", "2-502 509"),
+        // A second step has a time of its own, also if the first was undone between entries (~).
+        ("10:7 40:32", "7-10 32-37"), ("10:7 ~11:11 40:37", "7-10 37-40"), ("10:7 19:11 30:22", "7-10 11-19 22-27"),
     ])
     func aStepOfTheClockLeavesBothTimesOpen(readings: String, expected: String) {
         var clock = ClockSteps(time: 0, now: 0)
-        let found = readings.split(separator: " ").map { reading -> String in
-            let numbers = reading.split(separator: ":").compactMap { Int64($0) }
+        let found = readings.split(separator: " ").compactMap { reading -> String? in
+            let numbers = reading.split { !$0.isNumber }.compactMap { Int64($0) }
+            guard !reading.hasPrefix("~") else {
+                clock.see(time: numbers[1] * Self.second, now: numbers[0] * 1_000)
+                return nil
+            }
             let times = clock.times(showing: numbers[1] * Self.second, now: numbers[0] * 1_000)
             return Set([times.lowerBound, times.upperBound]).sorted().map { "\($0 / Self.second)" }.joined(
                 separator: "-")

@@ -78,6 +78,19 @@ import Testing
         #expect(try (site.archive.files(of: own).bases.first?.index != 1) == expires)
     }
 
+    /// Readings of bases, 0 for those of the first release, and how many are old at the reading 10.
+    @Test(
+        arguments: [([], 0), ([5, 20], 1), ([0, 0, 20], 2), ([5, 20, 0], 1), ([90, 99, 0, 5, 20], 4)]
+            as [([Int64], Int)])
+    func basesExpireAlsoAfterARollback(readings: [Int64], old: Int) {
+        let bases = readings.map { reading in
+            var base = BackupHeader()
+            (base.elapsed, base.history) = (reading, reading > 0 ? Lineage("a", through: 1) : nil)
+            return base
+        }
+        #expect(bases.old(at: 10).count == old)
+    }
+
     /// The clock's hour now, and when the last base but one was taken.
     @Test(arguments: [(301, 295), (10_000, 295), (0, 295), (301, 0), (301, 10_000)] as [(Int64, Int64)])
     func noClockChangesWhatExpires(now: Int64, then: Int64) throws {

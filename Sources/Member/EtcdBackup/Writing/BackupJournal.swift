@@ -192,6 +192,7 @@ package final class BackupJournal: Sendable {
             let isNews = status.index != state.status.index || status.isLeader != state.status.isLeader
             // Sharing its array would cost a copy in every turn.
             if state.history != history { state.history = history }
+            state.clock.see(time: timeOfDay(), now: now)
             state.dates.tolerance = electionTimeout
             state.dates.note(contact, applied: status.index, now: now)
             if status.index != state.status.index { state.restart(after: status.index, now: now) }

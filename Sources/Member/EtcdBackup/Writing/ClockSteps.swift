@@ -6,14 +6,19 @@ struct ClockSteps {
     /// After so many milliseconds a step counts as a correction: more than NTP's longest usual interval between two polls.
     private static let settling: Int64 = 1_200_000
 
-    /// The time of day less the monotonic clock's, and since when it has held.
-    private var steady: (offset: Int64, since: Int64)
-    private var steppedAt: Int64?
+    /// More steps than this within that time are a clock that runs wild. The first offset is then the one that counts.
+    private static let maximumFormer = 16
+
+    private let startedAt: Int64
+    /// The time of day less the monotonic clock's.
+    private var offset: Int64
+    /// What it was before each step, and until when that may be right. This counts from the first entry after the step.
+    private var former: [(offset: Int64, until: Int64?)] = []
     /// How far the middle one of the members' clocks, or the middle two, are ahead of this one.
     private var drift: ClosedRange<Int64> = 0...0
 
     /// `time` is in nanoseconds since 1970, and `now` in milliseconds of the monotonic clock.
-    init(time: Int64, now: Int64) { steady = (time &- now &* 1_000_000, now) }
+    init(time: Int64, now: Int64) { (offset, startedAt) = (time &- now &* 1_000_000, now) }
 
     mutating func compare(with peers: [PeerClock]) {
         let drifts = peers.map { $0.drift.magnitude > Self.skew + $0.roundTrip / 2 ? $0.drift : 0 }
@@ -29,19 +34,27 @@ struct ClockSteps {
         return min(own.lowerBound, Int64(clamping: earliest))...max(own.upperBound, Int64(clamping: latest))
     }
 
-    private mutating func steadyTimes(showing time: Int64, now: Int64) -> ClosedRange<Int64> {
-        let expected = steady.offset &+ now &* 1_000_000
-        if (time &- expected).magnitude > Self.skew {
-            let step = steppedAt ?? now
-            steppedAt = step
-            // A clock that is set soon after a start has little to be held against.
-            if now - step <= min(Self.settling, step - steady.since) {
-                return min(time, expected)...max(time, expected)
-            }
-            steady.since = step
+    /// Called also between entries, so that two steps do not pass for one.
+    mutating func see(time: Int64, now: Int64) {
+        let seen = time &- now &* 1_000_000
+        defer { offset = seen }
+        guard (seen &- offset).magnitude > Self.skew else { return }
+        former.removeAll { $0.until ?? now < now }
+        if let undone = former.firstIndex(where: { (seen &- $0.offset).magnitude <= Self.skew }) {
+            return former.removeSubrange(undone...)
         }
-        (steady.offset, steppedAt) = (time &- now &* 1_000_000, nil)
-        return time...time
+        if former.count == Self.maximumFormer { former.remove(at: 1) }
+        former.append((offset, nil))
+    }
+
+    private mutating func steadyTimes(showing time: Int64, now: Int64) -> ClosedRange<Int64> {
+        see(time: time, now: now)
+        guard !former.isEmpty else { return time...time }
+        // A clock that is set soon after a start has little to be held against.
+        let until = now + min(Self.settling, now - startedAt)
+        former = former.filter { $0.until ?? now >= now }.map { ($0.offset, $0.until ?? until) }
+        let times = former.map { $0.offset &+ now &* 1_000_000 }
+        return times.reduce(time, min)...times.reduce(time, max)
     }
 }
 

@@ -65,7 +65,7 @@ extension BackupArchive {
             let bases = try files.bases.filter { $0.index <= last }.compactMap { base in
                 try Self.unlessUnusable { try open(.info(base), of: line).header }
             }
-            if let base = bases.prefix(while: { $0.elapsed <= cutoff }).last(where: { $0.hasSnapshot(in: files) }) {
+            if let base = bases.old(at: cutoff).last(where: { $0.hasSnapshot(in: files) }) {
                 return (line, base)
             }
             guard let fork = line.opening.parent,

@@ -9,3 +9,14 @@ package struct Odometer: Equatable, Sendable {
 
     func reading(at now: Int64) -> Int64 { min(reading + max(0, now - seenAt), Int64(BackupHeader.largestNumber)) }
 }
+
+extension [BackupHeader] {
+    /// Those of these bases, oldest first, whose entries were committed by the reading `cutoff`.
+    ///
+    /// The first release writes no reading, and the count begins anew after its log files. So a base is old if a later one with a
+    /// reading is, and one without a reading also if all before it are.
+    func old(at cutoff: Int64) -> ArraySlice<BackupHeader> {
+        let shown = lastIndex { $0.history != nil && $0.elapsed <= cutoff } ?? 0
+        return self[..<self[shown...].prefix { $0.elapsed <= cutoff }.endIndex]
+    }
+}

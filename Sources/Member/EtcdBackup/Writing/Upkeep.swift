@@ -311,9 +311,10 @@ package struct Upkeep {
 
     /// The newest base that is older than the retention, and what only leads up to it.
     private func expired(_ files: LineFiles, _ cutoff: Int64) -> (BackupFile, [BackupFile])? {
-        // A base of the first release has no reading, so it counts as old only if those before it are.
-        guard let kept = usableBases(files).prefix(while: { infos[$0]?.header?.elapsed ?? .max <= cutoff }).last
-        else { return nil }
+        let bases = usableBases(files)
+        guard let kept = bases.prefix(bases.compactMap { infos[$0]?.header }.old(at: cutoff).count).last else {
+            return nil
+        }
         let needless = files.leading(to: kept.index, settled: settled)
         return needless.isEmpty ? nil : (.info(kept), needless)
     }
