@@ -61,12 +61,14 @@ import Testing
 
     /// The seconds since the start and what the clock shows, and then what the time may be.
     @Test(arguments: [
-        ("100:100 109:103 110:104 120:120", "100 103-109 104-110 120"),
-        ("100:100 101:9000 102:102", "100 101-9000 102"),
+        ("100:100 109:103 110:104 120:120 140:140", "100 103-109 104-110 114-120 140"),
+        ("100:100 101:9000 ~102:102 104:104", "100 101-9000 104"),
         // Corrections, long after the start and soon after it.
         ("5000:5060 6000:6060 7000:7060", "5000-5060 6000-6060 7060"), ("2:502 9:509", "2-502 509"),
         // A second step has a time of its own, also if the first was undone between entries (~).
-        ("10:7 40:32", "7-10 32-37"), ("10:7 ~11:11 40:37", "7-10 37-40"), ("10:7 19:11 30:22", "7-10 11-19 22-27"),
+        ("10:7 40:32", "7-10 32-37"), ("10:7 ~11:11 40:37", "7-10 37-40"), ("10:7 19:11 28:20", "7-10 11-19 20-25"),
+        // Back to a wrong offset.
+        ("~6:14 11:11", "11-19"), ("~6:14 40:40", "40-48"),
     ])
     func aStepOfTheClockLeavesBothTimesOpen(readings: String, expected: String) {
         var clock = ClockSteps(time: 0, now: 0)

@@ -67,6 +67,7 @@ struct SettingsTests {
             ([:], nil, "no credentials"),
             (["AWS_SECRET_ACCESS_KEY": "hunter2"], nil, "need both"),
             (["AWS_CONFIG_FILE": "/typo"], nil, "/typo, which does not exist"),
+            (keys, "[default]\nservices = typo", "a services section"),
             (["AWS_PROFILE": "typo"], "[default]", "neither of AWS's files"),
             ([:], "[default]\nhunter2", "line 2 of /h/.aws/config"),
             ([:], "[default]\ncredential_process = hunter2", "credential_process is not supported"),

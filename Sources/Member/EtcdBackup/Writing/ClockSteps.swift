@@ -6,19 +6,18 @@ struct ClockSteps {
     /// After so many milliseconds a step counts as a correction: more than NTP's longest usual interval between two polls.
     private static let settling: Int64 = 1_200_000
 
-    /// More steps than this within that time are a clock that runs wild. The first offset is then the one that counts.
+    /// More offsets than this within that time are a clock that runs wild. The first one is always kept.
     private static let maximumFormer = 16
 
-    private let startedAt: Int64
-    /// The time of day less the monotonic clock's.
-    private var offset: Int64
-    /// What it was before each step, and until when that may be right. This counts from the first entry after the step.
-    private var former: [(offset: Int64, until: Int64?)] = []
+    /// The time of day less the monotonic clock's, and since when it has held.
+    private var present: (offset: Int64, since: Int64)
+    /// What it was before each step. That may be right for as long as it had held.
+    private var former: [(offset: Int64, since: Int64, until: Int64)] = []
     /// How far the middle one of the members' clocks, or the middle two, are ahead of this one.
     private var drift: ClosedRange<Int64> = 0...0
 
     /// `time` is in nanoseconds since 1970, and `now` in milliseconds of the monotonic clock.
-    init(time: Int64, now: Int64) { (offset, startedAt) = (time &- now &* 1_000_000, now) }
+    init(time: Int64, now: Int64) { present = (time &- now &* 1_000_000, now) }
 
     mutating func compare(with peers: [PeerClock]) {
         let drifts = peers.map { $0.drift.magnitude > Self.skew + $0.roundTrip / 2 ? $0.drift : 0 }
@@ -37,22 +36,17 @@ struct ClockSteps {
     /// Called also between entries, so that two steps do not pass for one.
     mutating func see(time: Int64, now: Int64) {
         let seen = time &- now &* 1_000_000
-        defer { offset = seen }
-        guard (seen &- offset).magnitude > Self.skew else { return }
-        former.removeAll { $0.until ?? now < now }
-        if let undone = former.firstIndex(where: { (seen &- $0.offset).magnitude <= Self.skew }) {
-            return former.removeSubrange(undone...)
-        }
-        if former.count == Self.maximumFormer { former.remove(at: 1) }
-        former.append((offset, nil))
+        if !former.isEmpty { former.removeAll { $0.until < now } }
+        guard (seen &- present.offset).magnitude > Self.skew else { return present.offset = seen }
+        former.append((present.offset, present.since, now + min(Self.settling, now - present.since)))
+        let known = former.firstIndex { (seen &- $0.offset).magnitude <= Self.skew }
+        present = (seen, known.map { former.remove(at: $0).since } ?? now)
+        if former.count > Self.maximumFormer { former.remove(at: 1) }
     }
 
     private mutating func steadyTimes(showing time: Int64, now: Int64) -> ClosedRange<Int64> {
         see(time: time, now: now)
         guard !former.isEmpty else { return time...time }
-        // A clock that is set soon after a start has little to be held against.
-        let until = now + min(Self.settling, now - startedAt)
-        former = former.filter { $0.until ?? now >= now }.map { ($0.offset, $0.until ?? until) }
         let times = former.map { $0.offset &+ now &* 1_000_000 }
         return times.reduce(time, min)...times.reduce(time, max)
     }

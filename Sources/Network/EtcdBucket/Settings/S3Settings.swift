@@ -75,6 +75,9 @@ struct S3Settings: Sendable {
             ]
             guard !isSet("ignore_configured_endpoint_urls") else { return nil }
             for case (let setting, let text?) in choices { return try Endpoint(text, setting: setting) }
+            if service == "s3", profile["services"] != nil, services == nil {
+                throw ObjectStoreError(.permanent, "the profile names a services section that the config file lacks")
+            }
             return nil
         }
         identity = try Self.identity(variables, profile: profile, parts: parts)
