@@ -167,6 +167,22 @@ import Testing
         #expect(chosen.next.line.number == next && chosen.doubt == nil)
     }
 
+    /// The first release records no history. Only one that contradicts the standby's shows a fork.
+    @Test(arguments: [[], [0], [1], [0, 1]])
+    func aLongerLineMayContinueAStandbysUnlessItShowsAFork(unrecorded: [Int]) throws {
+        try line(1, "a", 1...13)
+        try line(2, "b", 8...26)
+        var catalog = try BackupCatalog(site.archive)
+        for place in unrecorded {
+            catalog.lines[place].end.head?.history = nil
+            catalog.lines[place].end.line.opening.history = nil
+        }
+        let relatives = Relatives(of: catalog.lines[0].end.last, in: catalog)
+        var findings = StandbyFindings()
+        findings.note(catalog, relatives)
+        #expect(try (Succession(catalog, relatives, findings, wanted: 1).doubt == nil) == unrecorded.isEmpty)
+    }
+
     @Test func whatALateWriterAddsToAnExpiredLineIsIgnoredAndRemoved() throws {
         try line(1, "a", 1...7)
         let written = site.store.objects.filter { $0.key != "000001/line" }

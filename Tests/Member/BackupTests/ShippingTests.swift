@@ -200,7 +200,13 @@ import Testing
         forced.history.forcing = .init(id: 1, index: 2)
         site.apply("ab", on: old, forced)
         site.run(5, old)
-        #expect(
-            try Continuation(journal: forced.journal, writer: 1).verdict(on: site.archive.line(1).opening) == .differs)
+        var line = try site.archive.line(1)
+        let continuation = Continuation(journal: forced.journal, writer: 1)
+        // Also after a rollback to the first release, unless the line is the forced cluster's own.
+        var unrecorded = line.opening
+        unrecorded.history = nil
+        for head in [line.opening, unrecorded] { #expect(continuation.verdict(on: head, of: line) == .differs) }
+        line.opening.history = forced.history
+        #expect(continuation.verdict(on: unrecorded, of: line) == .continues)
     }
 }

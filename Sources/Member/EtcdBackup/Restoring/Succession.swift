@@ -1,3 +1,5 @@
+import EtcdDataDirectory
+
 /// Which line a standby follows next. It gives up its database for that, so by itself it moves only along its own history.
 struct Succession {
     let next: LineContents
@@ -27,8 +29,11 @@ struct Succession {
             throw catalog.refusal("several timelines go on from this standby's state; choose one with --timeline")
         }
         self.next = next
-        keepsHistory = heirs.contains { $0.line == next.line }
-        let unproven = catalog.lines.last { $0.mayContinue(next) }
+        let keeps = heirs.contains { $0.line == next.line }
+        keepsHistory = keeps
+        let unproven = catalog.lines.last {
+            $0.mayContinue(next) && ($0.end.head == nil || !keeps || findings.earlier?.contains($0.id) != true)
+        }
         mayGoOn = unproven != nil
         let rival = wanted == nil ? relatives?.rival(in: catalog, earlier: findings.earlier ?? []) : nil
         if let wanted, findings.reusedNumbers.contains(wanted) {
@@ -50,13 +55,15 @@ struct Succession {
 extension LineContents {
     /// Whether it goes further than `other`, and is not known to be of another history.
     fileprivate func mayContinue(_ other: LineContents) -> Bool {
-        let (own, theirs) = (end.last, other.end.last)
-        // Nothing of it can be read.
-        guard id != 0 else { return reach > other.reach }
-        guard reach > other.reach, own.clusterID == theirs.clusterID else { return false }
+        // Without an ID, nothing of it can be read.
+        guard reach > other.reach, id == 0 || line.opening.clusterID == other.line.opening.clusterID else {
+            return false
+        }
+        guard let own = history, let theirs = other.history else { return true }
         // A forcing without an index only stands for a past that is not known.
-        if let forcing = own.history?.forcing, forcing != theirs.history?.forcing, forcing.index > 0 { return false }
-        guard let history = own.history, let earlier = theirs.history else { return end.start.index >= other.reach }
-        return !history.contradicts(earlier)
+        return !own.contradicts(theirs) && (own.forcing == theirs.forcing || own.forcing?.index ?? 0 == 0)
     }
+
+    /// The first release records none in its files.
+    private var history: Lineage? { end.last.history ?? line.opening.history }
 }

@@ -19,9 +19,9 @@ struct Continuation {
     /// The process's random number.
     let writer: UInt64
 
-    func verdict(on head: BackupHeader) -> Verdict {
+    func verdict(on head: BackupHeader, of line: BackupLine) -> Verdict {
         guard head.end.index <= journal.status.index else { return .ahead }
-        guard hasOrigin(of: head) else { return .differs }
+        guard hasOrigin(of: head, in: line) else { return .differs }
         guard knowsAsMuch(as: head), let blocks = journal.blocks(from: head.anchor.index, through: head.end.index)
         else { return .unknown }
         return anchor(from: head.anchor.index, through: head.end.index, in: blocks) == head.anchor
@@ -41,10 +41,12 @@ struct Continuation {
     }
 
     /// The same entries make another state from another beginning.
-    private func hasOrigin(of head: BackupHeader) -> Bool {
+    private func hasOrigin(of head: BackupHeader, in line: BackupLine) -> Bool {
         let own = history
-        // The first release recorded no history, so its files belong to an unrecorded past, and to no forcing that was seen.
-        guard let theirs = head.history else { return own.forcing?.index ?? 0 == 0 }
+        // The first release recorded no history, so its files belong to an unrecorded past, and to no forcing but their line's.
+        guard let theirs = head.history else {
+            return own.forcing?.index ?? 0 == 0 || own.forcing == line.opening.history?.forcing
+        }
         return theirs.forcing == own.forcing && !theirs.contradicts(own)
     }
 
@@ -94,7 +96,7 @@ struct Continuation {
 
     /// The log file after `head`, with about `limit` bytes at most; nil if the journal does not continue it.
     func file(after head: BackupHeader, of line: BackupLine, limit: Int) -> (header: BackupHeader, blocks: [[UInt8]])? {
-        guard hasOrigin(of: head), knowsAsMuch(as: head),
+        guard hasOrigin(of: head, in: line), knowsAsMuch(as: head),
             let blocks = journal.blocks(from: head.anchor.index, through: head.end.index, limit: limit),
             anchor(from: head.anchor.index, through: head.end.index, in: blocks) == head.anchor
         else { return nil }

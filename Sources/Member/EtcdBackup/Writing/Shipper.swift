@@ -193,7 +193,7 @@ package struct Shipper {
             // Its log would continue the lines from before the fork too, and its store may not.
             if end.head.map(continuation.hasForgottenFork) == true { break }
             guard let head = end.head, end.logFiles < pace.unmergedFiles else { continue }
-            switch continuation.verdict(on: head) {
+            switch continuation.verdict(on: head, of: end.line) {
             case .continues:
                 if position?.line != end.line || position?.isContinued != true {
                     notes.append(.joinedLine(end.line.number, head.end))
@@ -269,7 +269,9 @@ package struct Shipper {
             surveyedAt = now
         case (.lineIsGone, _): current = nil
         case (.looked(let end), _):
-            guard let head = end.head, continuation.verdict(on: head) == .continues else { return current = nil }
+            guard let head = end.head, continuation.verdict(on: head, of: end.line) == .continues else {
+                return current = nil
+            }
             adopt(end, readAt: startedAt, now)
         case (.created(let size?), .store(.begin(let line))):
             notes += [.beganLine(line.number, line.opening.end, afterGap: isAfterGap), .wrote(bytes: size)]
