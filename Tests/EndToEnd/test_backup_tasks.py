@@ -164,6 +164,23 @@ def test_a_forced_copy_begins_another_history(backing_up, member_with, url, dire
     assert [(line["line"], line["toRevision"]) for line in lines(url)] == [(2, 4), (3, 3)]
 
 
+@pytest.mark.parametrize("snapshot_count", [1, 10_000])
+def test_a_copy_that_was_forced_without_a_record_begins_another_history(cluster_with, member_with, url, snapshot_count):
+    """Release 0.1.0 leaves `member/history` as it finds it."""
+    cluster = cluster_with(OURS, OURS, backup_url=url)
+    leader, drill = cluster.leader(), member_with()
+    leader.put("a", "1")
+    backed_up(leader)
+    for member in cluster.members:
+        member.stop()
+    shutil.copytree(leader.data_dir, drill.data_dir)
+    typed(drill.start("--force-new-cluster", f"--snapshot-count={snapshot_count}"), "put a drill")
+    drill.stop()
+    shutil.copy(leader.data_dir / "member/history", drill.data_dir / "member")
+    backed_up(drill.start("--backup-url", url))
+    assert "choose one with --timeline" in utl("backup", "restore", url, "--dry-run").stderr
+
+
 def test_a_time_after_a_copy_took_the_timeline_names_no_state(backing_up, member_with, url):
     production = backing_up()
     typed(production, "put a production")

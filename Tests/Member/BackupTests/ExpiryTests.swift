@@ -78,6 +78,23 @@ import Testing
         #expect(try (site.archive.files(of: own).bases.first?.index != 1) == expires)
     }
 
+    @Test(arguments: [(0, 0), (3, 3), (999, 60)] as [(Int64, Int64)])
+    func aBaseWaitsUpToAMinuteForAnotherClock(probedAt: Int64, savedAt: Int64) throws {
+        let position = Shipper.Position(
+            line: try line(1, "a", 1...1), end: Moment(index: 1), isOnDuty: true, odometer: Odometer())
+        site.store.objects = site.store.objects.filter { !$0.key.contains("/base/") }
+        var upkeep = Upkeep(pace: site.pace, baseInterval: .max, retention: 0)
+        let saved = stride(from: Int64(0), to: 99_000, by: 100).first { now in
+            switch upkeep.next(position, now: now, timeOfDay: 0, lacksOtherClock: now < probedAt * 1_000) {
+            case nil: break
+            case .store(let request): upkeep.finish(site.archive.perform(request), now: now)
+            case .saveBase: return true
+            }
+            return false
+        }
+        #expect(saved.map { $0 / 1_000 } == savedAt)
+    }
+
     /// Readings of bases, 0 for those of the first release, and how many are old at the reading 10.
     @Test(
         arguments: [([], 0), ([5, 20], 1), ([0, 0, 20], 2), ([5, 20, 0], 1), ([90, 99, 0, 5, 20], 4)]

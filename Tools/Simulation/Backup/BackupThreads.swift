@@ -136,7 +136,9 @@ final class BackupThreads {
             demandedAt = journal.status.index
             upkeep.demandBase()
         }
-        let action = upkeep.next(position, now: process.now, timeOfDay: journal.date(now: process.now))
+        let action = upkeep.next(
+            position, now: process.now, timeOfDay: journal.date(now: process.now),
+            lacksOtherClock: journal.lacksOtherClock)
         process.world.recorder.check(
             upkeep.holes == 0 || !backup.keepsAllReadable,
             "m\(process.machine.number) reports a hole in a backup that nobody has harmed")

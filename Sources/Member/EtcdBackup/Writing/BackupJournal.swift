@@ -228,6 +228,9 @@ package final class BackupJournal: Sendable {
         return clock.times(showing: timeOfDay(), now: now).upperBound
     }
 
+    /// Whether ``date(now:)`` has yet to be held against another member's clock.
+    package var lacksOtherClock: Bool { state.withLock { $0.lacksOtherClock } }
+
     /// The dates of the entries that are not known to be restorable.
     package var unsafeDates: KnownDates {
         KnownDates(state.withLock { $0.blocks[$0.position(after: $0.safe)...].map(\.dates) })

@@ -111,6 +111,7 @@ package struct Upkeep {
     private var tidying = (failures: 0, resumesAt: Int64.min)
     package private(set) var owesBase: Bool
     private var demand: Demand?
+    private var awaitsClockUntil: Int64?
     private var deadline = Deadline()
     private var pending: Action?
 
@@ -162,10 +163,14 @@ package struct Upkeep {
     package var wakesAt: Int64 { deadline.time }
 
     /// What to do now, if anything. `now` is in milliseconds of the monotonic clock, `timeOfDay` is ``BackupJournal/date(now:)``.
-    package mutating func next(_ position: Shipper.Position?, now: Int64, timeOfDay: Int64) -> Action? {
+    package mutating func next(
+        _ position: Shipper.Position?, now: Int64, timeOfDay: Int64, lacksOtherClock: Bool = false
+    ) -> Action? {
         invariant(pending == nil, "the upkeep is asked before its last action has finished")
         deadline = Deadline()
-        if position?.isContinued != true { failDemand("this member has no timeline to write to; its log says why") }
+        if position?.isContinued != true {
+            failDemand("this member has no timeline to write to; if that lasts, its log says why")
+        }
         if position == nil { trouble = nil }
         guard deadline.isDue(pausedUntil, now: now), let position else { return nil }
         if position.line != line {
@@ -175,6 +180,9 @@ package struct Upkeep {
             (infos, audit, lacksBase, trouble, published, newestBase) = ([:], LogAudit(), false, nil, nil, nil)
         }
         isOnDuty = position.isOnDuty
+        // A base's date counts as exact, so the clock is first held against another member's, unless probes keep failing.
+        awaitsClockUntil = lacksOtherClock ? awaitsClockUntil ?? now + pace.round : nil
+        if let end = awaitsClockUntil, !deadline.isDue(min(end, now + pace.interval / 4), now: now) { return nil }
         pending = decide(position, now, milliseconds: timeOfDay / 1_000_000)
         return pending
     }

@@ -30,7 +30,7 @@ package struct HistoryRecord: Equatable, Sendable {
     package var isRewritten = false
     /// Whether the store need not be what the log makes: it was disputed, put in the place of another, or made a new cluster.
     package var isChosen = false
-    /// Whether the member had no intact file, so that its log is all that tells of its past. Its next start takes note of that.
+    /// Whether the member had no intact and current file, so that its log is all that tells of its past. Its next start takes note of that.
     var isUnrecorded = false
     /// A fingerprint of the store, from an orderly stop until the next start.
     var leftStore: UInt64?
@@ -271,6 +271,11 @@ package struct HistoryFile: Sendable {
 
     private func continuing(_ stored: HistoryRecord, _ log: RestoredLog) -> HistoryRecord {
         var record = stored
+        // The file is written before each snapshot and after each forcing. Release 0.1.0 does neither, and leaves `db` its checksums.
+        let seen = stored.lineage.through
+        if log.snapshot.metadata.index > seen || log.entries.contains(where: { $0.index > seen && $0.isForced }) {
+            record.isUnrecorded = true
+        }
         if record.lineage.origin == nil, let earlier = entriesFromBeginning(of: log) {
             record.lineage = Lineage(origin: Lineage.empty)
             record.lineage.forcing = stored.lineage.forcing

@@ -206,7 +206,7 @@ package struct Lineage: Codable, Equatable, Sendable {
 extension Entry {
     /// `--force-new-cluster` writes changes of members without a proposal's ID, as only founders do otherwise. They have the term of
     /// the old cluster's leader, so that they would pass for what that has committed meanwhile.
-    fileprivate var isForced: Bool {
+    var isForced: Bool {
         type == .configurationChange && term > 1 && (try? ConfigurationChange(decoding: data))?.id == 0
     }
 }

@@ -247,7 +247,9 @@ final class ContinuousBackup: Sendable {
                 if !callers.isEmpty { upkeep.demandBase() }
             }
             let now = Clock.milliseconds
-            let action = upkeep.next(position.withLock { $0 }, now: now, timeOfDay: journal.date(now: now))
+            let action = upkeep.next(
+                position.withLock { $0 }, now: now, timeOfDay: journal.date(now: now),
+                lacksOtherClock: journal.lacksOtherClock)
             journal.note(isBroken: upkeep.isBroken, now: Clock.milliseconds)
             metrics.holes.set(max(upkeep.holes, upkeep.mayMissHoles ? 1 : 0))
             log.write(upkeep.takeNotes())
