@@ -578,3 +578,16 @@ def test_a_standby_remembers_how_far_other_histories_went(backing_up, url, direc
     assert "timeline 1 is another history" in utl(*restore, url).stderr
     assert "timeline 1 has had entry" in utl(*restore, f"file://{directory}/copy", "--timeline", 1).stderr
     assert "timeline 1 at revision 2 " in succeeds(*restore, url, "--timeline", 1)
+
+
+def test_verify_passes_in_the_middle_of_an_expiry(backing_up, url, directory):
+    member, line = backing_up(), directory / "backup/000001"
+    for command in ("put a 1", "put b 1", "backup base"):
+        typed(member, command)
+        backed_up(member)
+    member.stop()
+    sorted(line.glob("log/*"))[-2].unlink()
+    verify = ["backup", "verify", url, "--scratch-dir", directory]
+    assert "is missing" in utl(*verify).stdout
+    (line / "start" / max(line.glob("base/*")).name[:20]).touch()
+    assert "intact up to revision 3" in succeeds(*verify)

@@ -57,7 +57,7 @@ struct S3FailureTests {
     @Test func oneSignOfLifeAmongTheAttemptsIsNoSilence() async throws {
         let table: [(Step, Bool)] = [
             (.drop, true), (.respond(502), true), (error(503, "ServiceUnavailable"), true),
-            (error(503, "SlowDown"), false),
+            (error(503, "SlowDown"), false), (error(400, "KMS.ThrottlingException"), false),
             (.respond(429), false), (.respond(200, "<html/>"), false), (.cut(200, "<", ["content-length": "9"]), true),
             (.respond(521), true), (error(503, "SlowDownRead"), true),
         ]

@@ -33,6 +33,8 @@ package struct BackupVerification {
                 return
             } catch is Overtaken {
                 remaining = try BackupCatalog.contents(of: contents.line.number, archive)
+                // An expiry records its start before it removes what leads there.
+                if let start = remaining?.startingBase { remaining?.bases.removeFirst(start) }
             }
         }
         hasExpired = true
@@ -47,7 +49,8 @@ package struct BackupVerification {
         func checkNotExpired(_ index: UInt64) throws {
             let files = try archive.files(of: line)
             let start = files.starts.last ?? 0
-            if files.hasExpired || start > index && start != contents.files.starts.last { throw Overtaken() }
+            let hasLaterStart = start != contents.files.starts.last || contents.startingBase != nil
+            if files.hasExpired || start > index && hasLaterStart { throw Overtaken() }
         }
         // No replay needs these, but a member that continues or merges them does.
         for span in contents.files.merged + contents.files.logs where span.last <= contents.bases.first?.end.index ?? 0
@@ -113,4 +116,9 @@ package struct BackupVerification {
             throw error
         }
     }
+}
+
+extension LineContents {
+    /// The position of the base at the recorded start.
+    fileprivate var startingBase: Int? { bases.firstIndex { $0.end.index == files.starts.last } }
 }

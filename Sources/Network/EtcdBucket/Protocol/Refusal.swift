@@ -23,6 +23,7 @@ struct Refusal: Sendable {
     private static let transientCodes: Set = [
         "InternalError", "ServiceUnavailable", "SlowDown", "Throttling", "ThrottlingException", "RequestLimitExceeded",
         "RequestTimeout", "OperationAborted", "ConditionalRequestConflict", "IDPCommunicationError",
+        "KMS.ThrottlingException",
         // The body was corrupted or cut on its way.
         "BadDigest", "IncompleteBody", "XAmzContentSHA256Mismatch",
     ]
@@ -53,7 +54,7 @@ struct Refusal: Sendable {
         // A short key may be a part of a code by chance, and decisions depend on the code.
         let told = error?["Code"] ?? ""
         code =
-            told.count <= 64 && told.allSatisfy { $0.isASCII && $0.isLetter || "0123456789".contains($0) }
+            told.count <= 64 && told.allSatisfy { $0.isASCII && $0.isLetter || "0123456789.".contains($0) }
                 && !secrets.contains(told) ? told : ""
         message = printable(error?["Message"])
         region = (headers.first(name: "x-amz-bucket-region") ?? error?["Region"]).flatMap {
