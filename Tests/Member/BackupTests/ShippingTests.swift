@@ -194,6 +194,19 @@ import Testing
         #expect(try BackupCatalog(site.archive).line(for: .newest).line.number == 2)
     }
 
+    @Test func safeEntriesTakeAboutHalfOfTheJournal() throws {
+        site.pace.journalBytes = 20_000
+        let (leader, _) = pair()
+        for _ in 0..<100 {
+            site.apply("x", on: leader)
+            site.run(2, leader)
+            leader.journal.markSafe(leader.journal.status.index, now: site.now)
+        }
+        // Each is a block of nearly 300 bytes.
+        #expect((33...40).contains((1...103).count { leader.journal.blocks(from: $0, through: 103) != nil }))
+        #expect(try site.lines().count == 1)
+    }
+
     @Test func aForcedMemberContinuesNoEarlierLineEvenInItsFirstTurn() throws {
         let site = Site()
         let (old, forced) = (site.member(leads: true), site.member(leads: true))

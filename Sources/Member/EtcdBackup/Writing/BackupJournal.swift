@@ -284,6 +284,11 @@ package final class BackupJournal: Sendable {
             guard let index else { return state.lostSince = state.lostSince ?? state.began(after: state.safe) ?? now }
             state.safe = index
             if index + 1 >= state.first { state.lostSince = nil }
+            // Safe entries only show that the next ones continue the line. They leave room for the buffers of uploads.
+            let kept = state.blocks[state.position(after: index)...].reduce(pace.journalBytes / 2) { $0 + $1.cost }
+            while state.start < state.blocks.count - 2, state.bytes - state.blocks[state.start].cost >= kept {
+                state.dropOldest()
+            }
         }
     }
 
