@@ -200,6 +200,14 @@ import Testing
         #expect(try (Succession(catalog, relatives, findings, wanted: 1).doubt == nil) == unrecorded.isEmpty)
     }
 
+    @Test func noLineSucceedsAStandbyThatHasOnlyWhatEveryClusterBeginsWith() throws {
+        try line(1, "a", 1...1)
+        try line(2, "b", 8...26)
+        var catalog = try BackupCatalog(site.archive)
+        catalog.lines[0].end.head?.history = Lineage(origin: Lineage.empty, through: 1)
+        #expect(Relatives(of: catalog.lines[0].end.last, in: catalog).successors.isEmpty)
+    }
+
     @Test func whatALateWriterAddsToAnExpiredLineIsIgnoredAndRemoved() throws {
         try line(1, "a", 1...7)
         let written = site.store.objects.filter { $0.key != "000001/line" }

@@ -74,6 +74,9 @@ package struct BackupHeader: Equatable, Sendable {
         return isOfOneCluster(with: earlier) && history.includes(other)
     }
 
+    /// Whether it ends before a leader's first entry, so that every cluster which was started alike seems to continue it.
+    var isAnybodysPast: Bool { history?.terms.allSatisfy { $0.number == 1 } ?? false }
+
     /// Of a line's opening: whether its other files are.
     package var isEncrypted: Bool { suffix.hasSuffix(".age") }
 

@@ -20,7 +20,8 @@ struct Relatives {
         var state = LineEnd(line: BackupLine(number: 0, opening: origin), head: origin, hasBase: true)
         state.line.opening.lineID = ~origin.lineID
         let start = own.flatMap { $0.end.reach >= origin.end.index ? $0.end : nil } ?? state
-        successors = catalog.heirs(of: start).filter { $0.id != origin.lineID }
+        let isAnybodys = own?.end.head?.isAnybodysPast ?? false
+        successors = isAnybodys ? [] : catalog.heirs(of: start).filter { $0.id != origin.lineID }
         strangers = catalog.lines
         let ancestry = Ancestry(catalog.lines.map(\.end))
         var open = heirs.map(\.end) + [state]

@@ -27,7 +27,7 @@ extension BackupArchive {
         // Lines of the first release never expire, and only the one that the upgrade has continued leads on from them.
         let hasUnrecorded = ends.contains { $0.last.history == nil }
         let old = ends.filter {
-            settled >= cutoff && $0.line.number < line.number && $0.head != nil
+            settled >= cutoff && $0.line.number < line.number && $0.head?.isAnybodysPast == false
                 && passed.contains($0.line.opening.lineID) && !(hasUnrecorded && $0.line.opening.history == nil)
         }
         // Nobody else lets an earlier line's files expire, and a full store may need their room for this line's first base.
