@@ -107,20 +107,19 @@ package final class PeerTransport: Sendable {
         core.loop.execute { [core] in core.start() }
     }
 
-    /// Leaves `order` for the event loop; returns false if the transport has stopped. The loop is woken under the lock,
-    /// so that it is never woken after the transport has stopped.
+    /// Leaves `order` for the event loop; returns false if the transport has stopped. The loop outlasts this call, since the order
+    /// to stop is behind it in the box.
     @discardableResult
     private func put(_ order: Order, isLast: Bool = false) -> Bool {
-        box.withLock { box in
-            if box.isStopped { return false }
+        let (isTaken, wakesLoop) = box.withLock { box in
+            if box.isStopped { return (false, false) }
             box.orders.append(order)
             box.isStopped = isLast
-            if !box.isLoopWoken {
-                box.isLoopWoken = true
-                core.loop.execute { self.drain() }
-            }
-            return true
+            return (true, !exchange(&box.isLoopWoken, with: true))
         }
+        // Not under the lock: the loop often takes this thread's core, and would then wait for it.
+        if wakesLoop { core.loop.execute { self.drain() } }
+        return isTaken
     }
 
     private func drain() {
