@@ -95,6 +95,29 @@ import Testing
         #expect(saved.map { $0 / 1_000 } == savedAt)
     }
 
+    /// The store takes no base, and the retention passes one of the earlier line after ten minutes.
+    @Test func aFullStoreGetsRoomAsSoonAsAnEarlierLineHasSome() throws {
+        let earlier = try line(1, "a", 1...13)
+        var own = try line(2, "a", 20...20)
+        own.opening.parent = Fork(lineID: 1, index: 13)
+        site.store.objects = site.store.objects.filter { !$0.key.contains("2/base/") }
+        var (upkeep, attempts) = (Upkeep(pace: site.pace, baseInterval: .max, retention: Self.retention), 0)
+        let position = Shipper.Position(
+            line: own, end: Moment(index: 20), isOnDuty: true,
+            odometer: Odometer(reading: 7 * Self.hour + Self.retention - 600_000))
+        for now in stride(from: Int64(0), to: 660_000, by: 100) {
+            switch upkeep.next(position, now: now, timeOfDay: 0) {
+            case nil: break
+            case .store(let request): upkeep.finish(site.archive.perform(request), now: now)
+            case .saveBase:
+                if now < 600_000 { attempts += 1 }
+                upkeep.finish(.failed("full"), now: now)
+            }
+        }
+        #expect(try site.archive.files(of: earlier).bases.map(\.index) == [7, 13])
+        #expect(attempts < 30, "each copies the database, so the pauses still grow")
+    }
+
     /// Readings of bases, 0 for those of the first release, and how many are old at the reading 10.
     @Test(
         arguments: [([], 0), ([5, 20], 1), ([0, 0, 20], 2), ([5, 20, 0], 1), ([90, 99, 0, 5, 20], 4)]

@@ -120,7 +120,7 @@ package final class BackupJournal: Sendable {
     private let wake: @Sendable () -> Void
 
     /// `timeOfDay` returns nanoseconds since 1970. `wake` is called when there is news for the ``Shipper``: its first entry to write,
-    /// enough for a file, or a change of the leadership.
+    /// enough for a file, a change of the leadership, or of ``lacksOtherClock``.
     package init(
         pace: BackupPace, now: Int64, knownDates: KnownDates = KnownDates(), timeOfDay: @escaping @Sendable () -> Int64,
         wake: @escaping @Sendable () -> Void = {}
@@ -209,10 +209,12 @@ package final class BackupJournal: Sendable {
 
     /// - Parameter clocks: those of the members that are connected and were probed.
     package func note(clocks: [PeerClock], isOnlyVoter: Bool) {
-        state.withLock {
+        let lacksOtherClock = clocks.isEmpty && !isOnlyVoter
+        let isNews = state.withLock {
             $0.clock.compare(with: clocks)
-            $0.lacksOtherClock = clocks.isEmpty && !isOnlyVoter
+            return exchange(&$0.lacksOtherClock, with: lacksOtherClock) != lacksOtherClock
         }
+        if isNews { wake() }
     }
 
     // MARK: The backup's side

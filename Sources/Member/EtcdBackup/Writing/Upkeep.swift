@@ -159,7 +159,7 @@ package struct Upkeep {
         }
     }
 
-    /// When to ask again after nil, unless the shipper's position changes before.
+    /// When to ask again after nil, unless the shipper's position changes or the journal has news before.
     package var wakesAt: Int64 { deadline.time }
 
     /// What to do now, if anything. `now` is in milliseconds of the monotonic clock, `timeOfDay` is ``BackupJournal/date(now:)``.
@@ -182,7 +182,7 @@ package struct Upkeep {
         isOnDuty = position.isOnDuty
         // A base's date counts as exact, so the clock is first held against another member's, unless probes keep failing.
         awaitsClockUntil = lacksOtherClock ? awaitsClockUntil ?? now + pace.round : nil
-        if let end = awaitsClockUntil, !deadline.isDue(min(end, now + pace.interval / 4), now: now) { return nil }
+        if let end = awaitsClockUntil, !deadline.isDue(end, now: now) { return nil }
         pending = decide(position, now, milliseconds: timeOfDay / 1_000_000)
         return pending
     }
@@ -358,6 +358,8 @@ package struct Upkeep {
 
     package mutating func finish(_ outcome: Outcome, now: Int64) {
         guard let action = pending.take() else { invariantFailure("an outcome without an action") }
+        // The store may be full, and earlier lines may have grown old since the last look.
+        if case .failed = outcome { linesExpireAt = .min }
         switch action {
         case .store(.removeLines): linesExpireAt = now + max(pace.round, retention / 100)
         case .store(.scrub): scrubbing.resumesAt = now + max(pace.round, (now - scrubbing.beganAt) * Self.scrubRest)
@@ -379,7 +381,7 @@ package struct Upkeep {
             unpublished?.storedSize = bytes
         case (.done(let amount), .store(let request)):
             finish(request, amount, now)
-            failures = 0
+            if amount > 0 { failures = 0 }
         case (.unusable(let error), .store(let request)):
             doubt(request, error)
             pause(after: action, now)
