@@ -426,8 +426,8 @@ let serverTargets = group(
             "EtcdServerTests",
             [
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk", "EtcdFlags",
-                "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC", "EtcdPeerTransport", "EtcdServer",
-                "EtcdThreads", "EtcdTLS", "EtcdWatch", "EtcdWriteAheadLog", log,
+                "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC", "EtcdPeerTransport", "EtcdRPC",
+                "EtcdServer", "EtcdThreads", "EtcdTLS", "EtcdWatch", "EtcdWriteAheadLog", log, nioEmbedded,
             ]),
         tests("PeerProtocolTests", ["EtcdPeerTransport", "EtcdRaftMessages", "EtcdWireFormat", "TestSupport"]),
         tests(

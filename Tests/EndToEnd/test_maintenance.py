@@ -171,11 +171,11 @@ def test_a_snapshot_of_a_store_that_is_written_to(member_with, client_of, direct
 @pytest.mark.ours_only
 def test_more_snapshots_than_may_run_at_once(member_with, client_of):
     client = client_of(member_with().start())
-    for number in range(40):
+    for number in range(20):
         good(client.call("KV.Put", key=b"%d" % number, value=b"v" * 500_000))
     open_snapshot = client.method("Maintenance.Snapshot")
-    streams = [iter(open_snapshot(api().messages.SnapshotRequest(), timeout=60)) for _ in range(9)]
-    # The ninth waits for one of the others.
+    streams = [iter(open_snapshot(api().messages.SnapshotRequest(), timeout=60)) for _ in range(129)]
+    # The last waits for one of the others.
     for stream in streams:
         assert next(stream).blob
         stream.cancel()

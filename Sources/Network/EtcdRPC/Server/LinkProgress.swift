@@ -12,7 +12,7 @@ package struct LinkProgress {
     }
 
     /// Whether the client has read on since the last check, and has not held this stream back.
-    mutating func check() -> Bool {
+    package mutating func check() -> Bool {
         guard let session = stream.session else { return false }
         defer { (sentByStream, sentByConnection) = (stream.outbound.takenBytes, session.sentBytes) }
         return session.sentBytes - sentByConnection >= StallDetector.progress

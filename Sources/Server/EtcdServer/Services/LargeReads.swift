@@ -13,7 +13,7 @@ final class LargeReads: Sendable {
     static let memoryLimit = 512 << 20
     /// The size of a chunk of a response. A response that is not larger is sent as a whole.
     static let chunkBytes = 512 << 10
-    /// The timeouts for a client to read one chunk, and the whole response.
+    /// How long a read may keep one view: while its client reads no chunk, and in all.
     static let timeouts = ResponseTimeout.Limits(chunk: .seconds(60), whole: .minutes(10))
 
     let memory: ResponseMemory
@@ -98,7 +98,6 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private let started = Clock.nanoseconds
     private let isOver = Atomic<Bool>(false)
     private var answer: ReadAnswer?
-    private var progress: ResponseTimeout?
     private var release: ViewRelease?
     private var isReading = false
 
@@ -215,7 +214,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         guard !isOver.load(ordering: .relaxed) else { return }
         // Queued chunks are counted separately.
         claim?.resize(to: reads.claimed(for: LargeReads.chunkBytes / 2 + answer.heldBytes))
-        progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts, link: call.followLink()) { [weak self] in
+        release?.watch(on: call.eventLoop, link: call.followLink()) { [weak self] in
             self?.giveUp()
         }
         call.beginReply(length: answer.length, source: self)
@@ -241,7 +240,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         do {
             let chunk = try chunk.get()
             if answer.unwritten == 0 { end() }
-            progress?.note()
+            release?.noteChunk()
             call.continueReply(chunk)
             readNext()
         } catch {
@@ -257,9 +256,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
 
     private func end() {
         isOver.store(true, ordering: .relaxed)
-        progress?.end()
-        progress = nil
-        release = nil
+        release.take()?.end()
         answer = nil
     }
 

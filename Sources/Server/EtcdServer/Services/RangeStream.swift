@@ -23,7 +23,6 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     private let publisher: StorePublisher
     private var hasRequest = false
     private var claim: SharedBudget.Claim?
-    private var progress: ResponseTimeout?
     private var release: ViewRelease?
     /// Until the first step has made the `range`.
     private var source: (request: RangeRequest, view: StoreView)?
@@ -92,7 +91,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         (source, revision) = ((request, view), view.currentRevision)
         release = ViewRelease(view, service.large, connection: call.connectionNumber, maximumQueued: Self.maximumQueued)
         diskReads = DiskReads(request, on: view)
-        progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts, link: call.followLink()) { [weak self] in
+        release?.watch(on: call.eventLoop, link: call.followLink()) { [weak self] in
             self?.end()
             self?.call.finish(LargeReads.tooSlow)
         }
@@ -162,7 +161,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             }
             if case .waitsForDisk = step { diskReads = .many }
             guard case .chunk(let message, let isLast) = step else { return readNext() }
-            progress?.note()
+            release?.noteChunk()
             call.send(parts: message)
             if isLast { finish(.ok) } else { readNext() }
         } catch let error as EtcdError {
@@ -180,10 +179,8 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
 
     private func end() {
         isOver = true
-        progress?.end()
-        progress = nil
+        release.take()?.end()
         range = nil
-        release = nil
         source = nil
         claim = nil
     }

@@ -17,7 +17,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     private static let chunkBytes = 32 * 1024
 
     /// Snapshots that may be sent at once, half of them on one connection; each pins the file's pages of its moment and has a thread.
-    static let runningLimit = 16
+    static let runningLimit = 256
 
     /// The timeout for a client to read the chunks already sent. Meanwhile none of the file's pages can be reused, so
     /// the file grows with each write. Even a client that writes to a very slow disk reads a few chunks a second.

@@ -2,11 +2,11 @@ import EtcdMVCC
 import EtcdRPC
 import NIOCore
 
-/// Gets a chunked read off its view once a compaction frees pages of that. The file would grow towards its quota instead, for as
-/// long as the client takes.
+/// Gets a chunked read off its view once a compaction frees pages of that, or the client is slow. The file would grow towards its
+/// quota instead, for as long as the client takes.
 ///
 /// The read goes on in the newest view. If its revision is compacted there, the rest of its response is queued at once, as etcd
-/// always does. Confined to the call's event loop from the first chunk on.
+/// always does. Only a read that can do neither times out. Confined to the call's event loop from the first chunk on.
 final class ViewRelease: @unchecked Sendable {
     /// Well within the time for which a compaction waits for a reader.
     private static let interval = TimeAmount.milliseconds(100)
@@ -17,6 +17,10 @@ final class ViewRelease: @unchecked Sendable {
     /// A later compaction frees pages of the view.
     private var compactedRevision: Int64
     private var isWaiting = false
+    /// Whether the read is on a view that it should have left.
+    private var isOverdue = false
+    private var timeout: ResponseTimeout?
+    private var link: LinkProgress?
     /// For the chunks that are not queued yet.
     private var reserved: SharedBudget.Claim?
 
@@ -25,6 +29,24 @@ final class ViewRelease: @unchecked Sendable {
         (self.reads, self.connection) = (reads, connection)
         self.maximumQueued = maximumQueued
         compactedRevision = Self.finishedCompaction(in: view)
+    }
+
+    /// Starts the timeouts, which run until ``end()``.
+    func watch(on eventLoop: any EventLoop, link: LinkProgress?, tooSlow: @escaping @Sendable () -> Void) {
+        self.link = link
+        timeout = ResponseTimeout(eventLoop, LargeReads.timeouts, link: link) { [weak self] in
+            guard let self else { return }
+            if exchange(&isOverdue, with: true) { return tooSlow() }
+            _ = self.link?.check()
+            watch(on: eventLoop, link: self.link, tooSlow: tooSlow)
+        }
+    }
+
+    func noteChunk() { timeout?.note() }
+
+    func end() {
+        timeout.take()?.end()
+        link = nil
     }
 
     private static func finishedCompaction(in view: StoreView) -> Int64 {
@@ -40,8 +62,11 @@ final class ViewRelease: @unchecked Sendable {
         resume: @escaping @Sendable () -> Void
     ) -> Bool {
         reserved?.resize(to: bytes)
-        if reserved == nil, case let view = reads.publisher.latest(), view.compactedRevision > compactedRevision {
-            if move(view) {
+        if reserved == nil, case let view = reads.publisher.latest(),
+            isOverdue || view.compactedRevision > compactedRevision
+        {
+            isOverdue = !move(view)
+            if !isOverdue {
                 compactedRevision = Self.finishedCompaction(in: view)
             } else if bytes <= maximumQueued, reads.memory.budget.used + bytes <= reads.memory.limit / 4 {
                 // At half of the budget other reads would wait.
