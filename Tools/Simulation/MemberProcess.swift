@@ -49,6 +49,7 @@ final class MemberProcess {
 
     /// What waits for the loop, by ticket.
     private var calls: [UInt32: WaitingCall] = [:]
+    private let keepAlives = KeepAliveStreams()
     private var reads: [UInt32: (EtcdError?) -> Void] = [:]
     private var lastTicket: UInt32 = 0
     var requests: RequestBudget
@@ -200,10 +201,13 @@ final class MemberProcess {
         if makes(.renewsWithoutQuorum), let renewal = try? core.applier.lessor.renew(id: lease, now: now) {
             return reply(.success(Self.renewed(lease, ttl: renewal.ttl)))
         }
-        let ticket = nextTicket()
-        calls[ticket] = WaitingCall(reply: reply)
-        send(
-            .loop(.renewals([Renewal(lease: lease, caller: caller(login), reply: .client(origin: 0, ticket: ticket))])))
+        let caller = caller(login)
+        keepAlives.renew(lease, reply: reply) { [weak self] reply in
+            guard let self, isAlive else { return reply(.failure(.stopped)) }
+            let ticket = nextTicket()
+            calls[ticket] = WaitingCall(reply: reply)
+            send(.loop(.renewals([Renewal(lease: lease, caller: caller, reply: .client(origin: 0, ticket: ticket))])))
+        }
     }
 
     private static func renewed(_ lease: Int64, ttl: Int64) -> [UInt8] {

@@ -116,21 +116,14 @@ final class LeaseService: Sendable {
 
 /// One keepalive stream.
 final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
-    /// How many renewals of one stream may wait for the member; beyond that, no more are read.
-    private static let waitingLimit = 1000
-
     private let call: StreamCall
     private let batcher: RequestBatcher
     private let authority: Authority
     private var isOver = false
-    /// One for each renewal that is not answered yet. Responses keep the order of the requests, as etcd's do.
-    private var replies = CircularBuffer<(lease: Int64, caller: Caller?, reply: Result<[UInt8], EtcdError>?)>()
-    private var answered = 0
-    private var waiting: Int { replies.count }
+    private var queue = KeepAliveQueue<(lease: Int64, caller: Caller?), Result<[UInt8], EtcdError>>()
     private var isHalfClosed = false
     private var isPaused = false
-    /// In a crowd each stream has one renewal under way, as in etcd.
-    private var hasRoom: Bool { call.isWritable && waiting < (batcher.isCrowdedWithRenewals ? 1 : Self.waitingLimit) }
+    private var hasRoom: Bool { call.isWritable && queue.hasRoom(underWay: batcher.unansweredRenewals) }
 
     init(call: StreamCall, batcher: RequestBatcher, authority: Authority) {
         self.call = call
@@ -150,8 +143,7 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
         } catch {
             return finish(Status(error))
         }
-        batcher.renew(lease, for: caller, on: self, position: answered + waiting)
-        replies.append((lease, caller, nil))
+        batcher.renew(lease, for: caller, on: self, position: queue.add((lease, caller)))
         guard !hasRoom else { return }
         isPaused = true
         call.pauseReading()
@@ -182,12 +174,8 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     /// Takes the response to the renewal at `position` among all of this stream. On the stream's event loop.
     func deliver(_ reply: Result<[UInt8], EtcdError>, position: Int) {
         guard !isOver else { return }
-        replies[offset: position - answered].reply = reply
-        while !isOver, case (let lease, let caller, let next?)? = replies.first {
-            // The TTL has been running while this waited for an earlier response. etcd would renew the lease only now.
-            if answered > position, case .success = next { batcher.renew(lease, for: caller, on: self, position: nil) }
-            replies.removeFirst()
-            answered += 1
+        for ((lease, caller), next, hasWaited) in queue.finish(position, with: reply) where !isOver {
+            if hasWaited, case .success = next { batcher.renew(lease, for: caller, on: self, position: nil) }
             switch next {
             case .success(let message): call.send(message)
             case .failure(let error): finish(Status(error))
@@ -198,7 +186,7 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     }
 
     private func finishIfDone() {
-        if isHalfClosed && waiting == 0 { finish(.ok) }
+        if isHalfClosed && queue.isEmpty { finish(.ok) }
     }
 
     private func finish(_ status: Status) {

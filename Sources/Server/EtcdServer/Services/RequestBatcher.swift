@@ -36,7 +36,7 @@ final class RequestBatcher: @unchecked Sendable {
     private var calls = Tickets<WaitingCall>()
     private var readers = Tickets<[Read]>()
     private var renewing = Tickets<(stream: LeaseKeepAliveStream, position: Int?)>()
-    private var unansweredRenewals = 0
+    private(set) var unansweredRenewals = 0
     /// The proposals of this turn so far.
     private var proposals: [MemberLoop.Proposal] = []
     private var proposalsArrival: Int64 = 0
@@ -96,9 +96,6 @@ final class RequestBatcher: @unchecked Sendable {
         needs.stages.readIndex.observe(nanoseconds: 0)
         return true
     }
-
-    /// Whether so many renewals wait that a new one would notice: a few milliseconds of work for each thread that they pass.
-    var isCrowdedWithRenewals: Bool { unansweredRenewals >= 20_000 }
 
     /// Renews `lease` for `caller`, who is nil while permissions are not checked.
     /// Without a `position` among those of its stream, it gets no response.
