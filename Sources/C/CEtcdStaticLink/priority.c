@@ -2,7 +2,7 @@
 
 // Dispatch gives each of its threads a niceness of its own choice, and the member's threads inherit it. That would undo `nice` and
 // systemd's `Nice=`, and without privileges it puts a complaint between the lines of the log. So the linker sends all calls of
-// `setpriority` here (`--wrap`), and a thread may only step back to the lowest priority, as those that hash passwords do.
+// `setpriority` here (`--wrap`), and a thread may only step back to the lowest priority.
 #if defined(__linux__)
 #include <sys/syscall.h>
 #include <sys/types.h>

@@ -75,6 +75,13 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         return taken
     }
 
+    /// Takes all that has arrived during a visit if all of it is `wanted`, so that the owner need not be woken for it.
+    func takeAll(if wanted: (Element) -> Bool) -> [Element] {
+        pthread_mutex_lock(mutex)
+        defer { pthread_mutex_unlock(mutex) }
+        return !elements.isEmpty && elements.allSatisfy(wanted) ? exchange(&elements, with: []) : []
+    }
+
     /// Drops what has arrived after the owner's end. It may refer back to the owner, which would then never be freed.
     func discard() {
         var dropped: [Element] = []

@@ -29,6 +29,14 @@ final class MemberThread: @unchecked Sendable {
         /// Stop without finishing anything: another thread of the member cannot continue.
         case abandon
 
+        /// Whether taking it cannot touch the store.
+        fileprivate var isForAnyVisitor: Bool {
+            switch self {
+            case .received, .loop(.appended), .loop(.proposals), .loop(.reads): true
+            default: false
+            }
+        }
+
         fileprivate var isForStandIn: Bool {
             switch self {
             case .received: true
@@ -127,6 +135,12 @@ final class MemberThread: @unchecked Sendable {
         core.mayUseStore = !isForRaft || core.isOnlyMember
         _ = handle(event)
         turn(since: start, compacts: false)
+        // Other visitors may have come meanwhile. Only one more turn, since this thread has work of its own.
+        if !isLost, loop.deadline > 0, case let events = mailbox.takeAll(if: \.isForAnyVisitor), !events.isEmpty {
+            let start = wake()
+            for event in events { _ = handle(event) }
+            turn(since: start, compacts: false)
+        }
         core.workPerTurn = MemberCore.usualWorkPerTurn
         core.mayUseStore = true
         mailbox.leave(dueAt: isLost ? 0 : loop.deadline)
