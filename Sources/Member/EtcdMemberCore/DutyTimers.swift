@@ -73,9 +73,9 @@ package struct DutyTimers: Sendable {
     }
 
     /// A step of the compaction took from `start` to `end`. The pause before the next step is at least as long, so that
-    /// compaction takes at most half of the owner's thread.
-    package mutating func compactionStepped(from start: Int64, to end: Int64) {
-        compaction = end + max(intervals.compaction, end - start)
+    /// compaction takes at most half of the owner's thread. A pause is no use to entries by which it `isAwaited`.
+    package mutating func compactionStepped(from start: Int64, to end: Int64, isAwaited: Bool = false) {
+        compaction = end + (isAwaited ? 1 : max(intervals.compaction, end - start))
     }
 
     /// When the next duty is due.

@@ -35,5 +35,8 @@ import Testing
         #expect(timers.deadline(compacts: true) == 22)
         #expect(due(&timers, at: 21, compacts: true) == [])
         #expect(due(&timers, at: 22, compacts: true) == [.compaction])
+        // Not if entries wait for the compaction.
+        timers.compactionStepped(from: 22, to: 32, isAwaited: true)
+        #expect(timers.deadline(compacts: true) == 33)
     }
 }

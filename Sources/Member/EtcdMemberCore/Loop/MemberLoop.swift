@@ -472,7 +472,9 @@ package final class MemberLoop {
 
     private var mayCompact: Bool { core.applier.store.compactionPending && !core.applier.store.compactionAwaitsCommit }
 
-    package func compactionStepped(until end: Int64) { timers.compactionStepped(from: now, to: end) }
+    package func compactionStepped(until end: Int64) {
+        timers.compactionStepped(from: now, to: end, isAwaited: core.committed.first != nil && core.waitsForCompaction)
+    }
 
     // MARK: The end
 
