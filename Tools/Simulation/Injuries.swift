@@ -156,13 +156,18 @@ final class Injuries {
         guard has(machine), let flip = flips[machine.number],
             machine.contents(of: path)?.dropFirst(flip.offset).starts(with: flip.wrong) == true
         else { return }
+        // A later power loss must not keep the flip and lose its undoing.
+        if checksumOrigin(on: machine) != .stored { write(flip.right, at: flip.offset, on: machine, durably: true) }
+    }
+
+    /// Nil if the database cannot be opened.
+    private func checksumOrigin(on machine: SimulatedMachine) -> ChecksumOrigin? {
+        let path = MemberPaths(machine.configuration).database
         var options = DatabaseOptions()
         (options.readOnly, options.checksums) = (true, ChecksumFile(beside: path, on: machine.disk))
         let database = machine.withoutFaults { try? Database(disk: machine.disk, path: path, options: options) }
-        let origin = database?.checksumOrigin
-        machine.withoutFaults { database?.close() }
-        // A later power loss must not keep the flip and lose its undoing.
-        if origin != .stored { write(flip.right, at: flip.offset, on: machine, durably: true) }
+        defer { machine.withoutFaults { database?.close() } }
+        return database?.checksumOrigin
     }
 
     /// Has the member read its whole file now and then, until it is repaired or the injury has turned out harmless.
@@ -238,8 +243,12 @@ final class Injuries {
 
     func needsDecision(_ machine: SimulatedMachine) {
         world.recorder.note(.decisionNeeded, machine.number)
+        // Without its checksums, a flipped value cannot be told from a write that the cluster lacks, and must not be replaced unasked.
+        let mayBeWrite =
+            machine.repair?.repair.directory.hasOwnWrites == true && checksumOrigin(on: machine) ?? .stored != .stored
         world.recorder.check(
-            open[machine.number]?.kind != .bytes, "m\(machine.number) has a corrupt file, and waits for a person")
+            open[machine.number]?.kind != .bytes || mayBeWrite,
+            "m\(machine.number) has a corrupt file, and waits for a person")
     }
 
     func gaveHash(_ machine: SimulatedMachine, to asker: SimulatedMachine) {
