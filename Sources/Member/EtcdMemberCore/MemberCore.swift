@@ -86,10 +86,10 @@ package final class MemberCore {
     var recordsDigest = RecordsDigest()
     /// Why the database must not be used although it is whole.
     var distrust: DatabaseDamage?
-    private var reads: ReadQueue
+    var reads: ReadQueue
     private var held: [Held] = []
     var heldIDs: [UInt64] { held.map(\.id) }
-    var physicalCompactions: [PhysicalCompaction] = []
+    var physicalCompactions = PhysicalCompactions()
     var quota: SpaceQuota
     var brake = BacklogBrake()
     var lastAppliedTerm: UInt64 = 0
@@ -130,22 +130,9 @@ package final class MemberCore {
     var diskSupervision = DiskSupervision()
     var output = Output()
     /// The size of the longer replies in this turn, in bytes.
-    private var replyBytes = 0
+    var replyBytes = 0
     /// The limit of `replyBytes`.
     var replyBytesLimit = MemberCore.replyBytesPerTurn
-
-    struct PhysicalCompaction {
-        var requestID: UInt64
-        var revision: Int64
-        var message: [UInt8]
-        var stage = Stage.compacting
-
-        enum Stage {
-            case compacting
-            case compacted
-            case committing
-        }
-    }
 
     /// A member with the Raft node `raft` over `log`. Its state machine, in the files of `stateMachine`, includes
     /// everything up to `snapshot`.
@@ -301,9 +288,7 @@ package final class MemberCore {
     package func backendCommitBegins() {
         brake.committingBytes = applier.backend.pendingBytes
         commitWatchdog.began(index: appliedIndex)
-        for index in physicalCompactions.indices where physicalCompactions[index].stage == .compacted {
-            physicalCompactions[index].stage = .committing
-        }
+        physicalCompactions.commitBegins()
         mergeSnapshots()
     }
 
@@ -311,12 +296,7 @@ package final class MemberCore {
     package func backendCommitted() {
         brake.committingBytes = 0
         commitWatchdog.finished()
-        physicalCompactions.removeAll { compaction in
-            guard compaction.stage == .committing else { return false }
-            output.outcomes.append(
-                Applier.Outcome(requestID: compaction.requestID, reply: .message(compaction.message)))
-            return true
-        }
+        physicalCompactions.commitEnded()
         handOutSnapshots()
     }
 
@@ -391,7 +371,7 @@ package final class MemberCore {
         for token in reads.takeUnapplied(now: now, applied: appliedIndex, timeout: settings.requestTimeout) {
             output.failedReads.append((token, .timeoutWaitAppliedIndex))
         }
-        finishPhysicalCompactions()
+        physicalCompactions.respond(finished: applier.store.finishedCompaction, &output)
         expireMembershipChanges(now: now)
         finishHandovers(now: now)
         prepareSnapshots(now: now)
@@ -556,121 +536,6 @@ package final class MemberCore {
     func route(_ messages: [Message]) {
         for message in messages {
             if message.to == settings.memberID { step(message) } else { send(message) }
-        }
-    }
-
-    private func applyCommitted(now: Int64, _ budget: inout Int) {
-        guard budget > 0, committed.first != nil, applier.obstacle == nil else { return }
-        applier.beginObserving()
-        // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
-        if reads.hasReady(applied: appliedIndex) { applier.mayWaitForDisk = false }
-        while budget > 0, !waitsForCompaction, let entry = committed.first,
-            apply(misreading?(entry) ?? entry, now: now, &budget)
-        {
-            applier.mayWaitForDisk = false
-            applyAllowance?.bytes -= entry.data.count
-            brake.applied(bytes: entry.data.count)
-            let responses = committed.removeFirst()
-            if !responses.isEmpty { route(responses) }
-        }
-        dropUnneededEntries()
-        keepLogFromJoiners()
-    }
-
-    /// Returns whether the whole entry is applied.
-    private func apply(_ entry: Entry, now: Int64, _ budget: inout Int) -> Bool {
-        invariant(entry.index == appliedIndex + 1, "Raft handed out an entry out of order")
-        guard mayUseStore || entry.type == .normal else { return false }
-        let isNew = entry.index > applier.backend.consistentIndex
-        switch entry.type {
-        case .normal:
-            let version = clusterVersion
-            let applier = applier
-            let progress = usingStore { applier.apply(entry, now: now, budget: &budget) }
-            // The file is slow, and the clients of what is applied have waited long enough.
-            if wasStoodIn { budget = 0 }
-            guard case .applied(let outcome) = progress else { return false }
-            if let obstacle = applier.obstacle {
-                output.refusal = StartError("the log entry at index \(entry.index) cannot be applied: \(obstacle)")
-                return false
-            }
-            if entry.data.isEmpty {
-                lastEmptyIndex = entry.index
-                if entry.term == term { beginTerm(now: now) }
-            } else if !membershipChanges.isEmpty {
-                noteEntry(entry, now: now)
-            }
-            if let outcome { finish(outcome) }
-            if clusterVersion != version { clusterVersionChanged(isNew: isNew) }
-        case .configurationChange: applyConfigurationChange(entry, now: now)
-        case .configurationChangeV2: applyConfigurationChangeV2(entry)
-        }
-        if entry.type != .normal {
-            budget -= 1
-            if isNew { applier.save(confState) }
-            applier.beginObserving()
-        }
-        history.applied(committed.first ?? entry, records: recordsDigest.value(of: applier))
-        // As Raft committed it, so that a restore notices if it was applied otherwise.
-        backupJournal?.record(committed.first ?? entry, isNew: isNew, of: self, now: now)
-        appliedIndex = entry.index
-        bytesSinceSnapshot += entry.data.count
-        bytesSinceDrop += entry.data.count
-        lastAppliedTerm = entry.term
-        return true
-    }
-
-    /// The first entry of the term is applied.
-    private func beginTerm(now: Int64) {
-        if isLeader {
-            // From here on this member is the primary lessor.
-            applier.lessor.promote(extend: settings.electionMilliseconds, now: now, limit: 0)
-        } else {
-            // A leader of etcd 3.4 drops the reads that it was asked to confirm before this.
-            reads.askAgain()
-        }
-    }
-
-    private func clusterVersionChanged(isNew: Bool) {
-        if let refusal = StartError(unlessServed: clusterVersion) { output.refusal = refusal }
-        // A database made by etcd 3.4 lacks the ConfState.
-        if isNew { applier.save(confState) }
-    }
-
-    /// Replies up to this length are not counted. There are at most as many of them as waiting requests.
-    private static let smallReply = 16 << 10
-    /// How many bytes the longer replies of one turn may take together; a single one may take more. A request of a few
-    /// bytes can ask for megabytes. Admission reserves what the store holds at that time, which is less than this for all
-    /// requests together, so only a store that grew meanwhile gets here.
-    private static let replyBytesPerTurn = 1 << 30
-
-    /// The reply, or an error if the earlier replies of this turn leave no room for it.
-    private func bounded(_ reply: Applier.Reply) -> Applier.Reply {
-        guard case .message(let bytes) = reply, bytes.count > Self.smallReply else { return reply }
-        guard replyBytes == 0 || replyBytes + bytes.count <= replyBytesLimit else {
-            return .failure(.answerTooLarge)
-        }
-        replyBytes += bytes.count
-        return reply
-    }
-
-    private func finish(_ outcome: Applier.Outcome) {
-        if case .whenCompacted(let revision, let message) = outcome.reply {
-            physicalCompactions.append(
-                PhysicalCompaction(requestID: outcome.requestID, revision: revision, message: message))
-            output.requestsWithoutTimeout.append(outcome.requestID)
-        } else {
-            output.outcomes.append(Applier.Outcome(requestID: outcome.requestID, reply: bounded(outcome.reply)))
-        }
-    }
-
-    private func finishPhysicalCompactions() {
-        for index in physicalCompactions.indices
-        where physicalCompactions[index].stage == .compacting
-            && physicalCompactions[index].revision <= applier.store.finishedCompaction
-        {
-            physicalCompactions[index].stage = .compacted
-            output.wantsCommit = true
         }
     }
 }

@@ -48,8 +48,6 @@ extension MemberCore {
         history.note(confState, at: place.index)
         lastAppliedTerm = place.term
         bytesSinceSnapshot = 0
-        // From now on, the leader's file decides whether these compactions are finished.
-        for index in physicalCompactions.indices { physicalCompactions[index].stage = .compacting }
         applier.store.publish()
         output.restored = true
     }

@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdRaftMessages
 import TestSupport
@@ -159,44 +160,45 @@ import Testing
         #expect(member.failedReads.map(\.error) == [.timeout])
     }
 
-    @Test func aPhysicalCompactionIsAnsweredWhenItsCommitIsDone() throws {
+    /// At revision 2 there is nothing to drop.
+    @Test(arguments: [2, 4] as [Int64], [false, true])
+    func aPhysicalCompactionIsAnsweredWhenItAndItsDropsAreCommitted(revision: Int64, isCommitting: Bool) throws {
         let member = try member()
         for number in 1...5 { member.put("a", "\(number)") }
         try member.settle()
-        member.outcomes = []
-        let logical = member.propose(.compaction, Requests.compaction(3, physical: false))
-        let physical = member.propose(.compaction, Requests.compaction(4, physical: true))
-        try member.settle()
-        #expect(isMessage(member.takeReply(logical)))
-        #expect(member.outcomes.isEmpty)
-        try member.commitNow()
+        if isCommitting { member.beginCommit() }
+        let physical = member.propose(.compaction, Requests.compaction(revision, physical: true))
         member.turn()
-        #expect(member.outcomes.isEmpty, "the compaction has not begun")
-        try member.finishCompaction()
+        try member.writeLog()
+        try member.synchronizeLog()
         member.turn()
-        #expect(member.outcomes.isEmpty, "what it dropped is still in the file")
-        #expect(member.wantsCommit)
+        _ = member.store.pacedCompactionStep(limit: 100)
+        if isCommitting {
+            try member.runCommit()
+            try member.finishCommit()
+        }
+        member.turn()
+        #expect(member.takeReply(physical) == nil)
         try member.commitNow()
+        _ = member.store.pacedCompactionStep(limit: 100)
         member.turn()
         #expect(isMessage(member.takeReply(physical)))
     }
 
-    @Test func aCommitThatBeganBeforeACompactionEndedDoesNotAnswerIt() throws {
+    /// A start without it would not know the member's history.
+    @Test(arguments: 1...3)
+    func aHistoryThatTheDiskHasRefusedIsSavedWithTheNextCommit(failing operation: Int) throws {
         let member = try member()
-        for number in 1...5 { member.put("a", "\(number)") }
-        let physical = member.propose(.compaction, Requests.compaction(4, physical: true))
+        var record = member.core.history.record
+        record.opponents = [7]
+        let file = HistoryFile(beside: member.opened.snapshots.path, on: member.disk)
+        member.disk.faults.failing = (operation, 5)
+        try member.work.carryOut(.saveHistory(record), reached: { _ in }, tell: { _ in })
+        #expect(file.read() != record)
+        member.put("a", "1")
         try member.settle()
-        member.beginCommit()
-        try member.finishCompaction()
-        member.turn()
-        try member.runCommit()
-        try member.finishCommit()
-        member.turn()
-        #expect(member.takeReply(physical) == nil)
-        #expect(member.wantsCommit)
         try member.commitNow()
-        member.turn()
-        #expect(isMessage(member.takeReply(physical)))
+        #expect(file.read() == record)
     }
 
     @Test func aSnapshotOfTheOnlyMemberEmptiesTheLogInMemory() throws {

@@ -286,11 +286,8 @@ import Testing
             backend
             wait 1
             ----
-            nextCommit: commit
-
-            backend
-            ----
             settle: answer compact 3
+            nextCommit: commit
             """)
     }
 }

@@ -84,6 +84,8 @@ package final class BackendWork {
     private let walDirectory: String
     private let snapshots: SnapshotDirectory
     private let kept: Kept
+    /// The newest record, if the disk has refused it. Each commit tries again.
+    private var unsavedHistory: HistoryRecord?
     /// The defragmentation that is in progress.
     package private(set) var defragmentation: Defragmentation?
     /// Its owner takes the steps, between two orders.
@@ -107,7 +109,7 @@ package final class BackendWork {
             try job.run(entering: entering)
             defragmentation?.follow(job)
             reached(.committed)
-            if let plan { save(plan.history, reached) }
+            if let plan { save(plan.history, reached) } else if let unsavedHistory { save(unsavedHistory) { _ in } }
             let snapshot = plan?.snapshot()
             if let snapshot {
                 reached(.madeSnapshot)
@@ -121,6 +123,7 @@ package final class BackendWork {
             guard disk.exists(snapshots.databasePath(index: index)) else { return tell(.snapshotCompared(.unreadable)) }
             do {
                 try history.expect(lineage, after: record)
+                unsavedHistory = nil
             } catch {
                 reached(.postponed(.history, error))
                 return tell(.snapshotCompared(.unreadable))
@@ -133,6 +136,7 @@ package final class BackendWork {
                 tell(.snapshotCompared(.unreadable))
             }
         case .restore(let restoration):
+            unsavedHistory = nil
             if let work = defragmentation {
                 cancelDefragmentation()
                 tell(.defragmented(work, .overtaken))
@@ -199,7 +203,9 @@ package final class BackendWork {
         do {
             if record.opponents.isEmpty { try history.decision.remove() }
             try history.write(record)
+            unsavedHistory = nil
         } catch {
+            unsavedHistory = record
             reached(.postponed(.history, error))
         }
     }
