@@ -1,5 +1,7 @@
 """Locks and elections as services: the same answers as etcd's, the same line for them and for etcd's own clients."""
 
+import contextlib
+import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -23,8 +25,8 @@ def request(method: str, **fields: Any) -> Any:
 class Waiting:
     """A call that is under way: it is awaited, or given up."""
 
-    def __init__(self, client: Client, method: str, **fields: Any):
-        self._future = client.method(method).future(request(method, **fields), timeout=60.0)
+    def __init__(self, client: Client, method: str, metadata=(), **fields: Any):
+        self._future = client.method(method).future(request(method, **fields), timeout=60.0, metadata=metadata)
 
     @property
     def is_done(self) -> bool:
@@ -489,3 +491,52 @@ def test_a_line_over_all_members(cluster_with, kinds):
         assert "leader changed" in answer.details, answer
         answer = wait_until(lambda: locked(waiter.client), "the lock")
     assert answer.key == b"a/2"
+
+
+@contextlib.contextmanager
+def paused(members):
+    for member in members:
+        member.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for member in members:
+            member.process.send_signal(signal.SIGCONT)
+
+
+@pytest.mark.ours_only
+@pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
+def test_a_call_that_timed_out_does_not_remove_the_key_of_its_retry(cluster_with, client_of, method):
+    cluster = cluster_with(OURS, OURS, OURS, election_timeout=5000)
+    client = client_of(cluster.leader())
+    grant(client, 1, 2, 3)
+    good(client.call(method, name=b"n", lease=1))
+    with paused(cluster.followers()):
+        assert isinstance(client.call(method, name=b"n", lease=2, timeout=0.3), Failure)
+        retry = Waiting(client, method, name=b"n", lease=2)
+        # Meanwhile the retry reaches the log.
+        assert isinstance(client.call("KV.Put", key=b"k", timeout=0.3), Failure)
+    good(client.call("Lease.LeaseRevoke", ID=1))
+    good(retry.answer())
+    assert isinstance(client.call(method, name=b"n", lease=3, timeout=0.5), Failure)
+    assert b"n/2" in keys(client, b"n/")
+
+
+@pytest.mark.ours_only
+def test_waiters_that_require_a_leader_outlast_its_loss(cluster_with, client_of):
+    cluster = cluster_with(OURS, OURS, OURS)
+    member = cluster.leader()
+    client, needs_leader = client_of(member), [("hasleader", "true")]
+    grant(client, 1, 2)
+    waiters = []
+    for method in ("Lock.Lock", "Election.Campaign"):
+        good(client.call(method, name=method.encode(), lease=1))
+        waiters.append(Waiting(client, method, needs_leader, name=method.encode(), lease=2))
+        standing(client, method.encode() + b"/", 2)
+    observer = client.method("Election.Observe")(request("Election.Observe", name=b"Lock.Lock"), timeout=60, metadata=needs_leader)
+    next(observer)
+    with paused(cluster.followers()), pytest.raises(grpc.RpcError, match="no leader"):
+        next(observer)
+    cluster.leader().ask("Lease.LeaseRevoke", ID=1)
+    for waiter in waiters:
+        good(waiter.answer())

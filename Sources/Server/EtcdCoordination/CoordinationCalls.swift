@@ -4,6 +4,8 @@ import FoundationEssentials
 import SwiftProtobuf
 
 /// The calls to etcd's other services from which locks and elections are built.
+///
+/// They end with the client's call, as in etcd. One that lingered would clean up late, when a retry may have won with the same key.
 struct CoordinationCalls: Sendable {
     let caller: MethodCaller
 
@@ -15,10 +17,19 @@ struct CoordinationCalls: Sendable {
         try await call(.range, request)
     }
 
+    /// Removes `key` if it was `created` at that revision, also when the client has gone.
+    func leave(_ key: Data, created: Int64) async throws -> Etcdserverpb_ResponseHeader {
+        var request = Etcdserverpb_TxnRequest()
+        request.compare = [.isCreated(key, at: created)]
+        request.success = [.delete(key)]
+        return try await Task { [request] in try await txn(request).header }.value
+    }
+
+    /// Removes `key`, also when the client has gone.
     func delete(_ key: Data) async throws -> Etcdserverpb_DeleteRangeResponse {
         var request = Etcdserverpb_DeleteRangeRequest()
         request.key = key
-        return try await call(.deleteRange, request)
+        return try await Task { [request] in try await call(.deleteRange, request) }.value
     }
 
     /// The lease to use: `lease`, or a new one if it is 0. The new one has the TTL that etcd's clients give a session
@@ -37,9 +48,10 @@ struct CoordinationCalls: Sendable {
     private func call<Response: SwiftProtobuf.Message>(
         _ method: EtcdMethod, _ request: some SwiftProtobuf.Message
     ) async throws -> Response {
+        try Task.checkCancellation()
         let reply: [UInt8]
         do throws(Status) {
-            reply = try await caller.call(method.path, try Self.encode(request))
+            reply = try await caller.callUnlessCancelled(method.path, try Self.encode(request))
         } catch {
             throw Self.told(error)
         }

@@ -55,7 +55,9 @@ package struct ElectionService: Sendable {
             try Task.checkCancellation()
         } catch {
             // As in etcd, a candidate that an error of the cluster has stopped stays in line, and may come back.
-            if Task.isCancelled || error as? Status == notLeader { _ = try? await leave(leader, calls) }
+            if Task.isCancelled || error as? Status == notLeader {
+                _ = try? await calls.leave(leader.key, created: leader.rev)
+            }
             throw error
         }
         var response = V3electionpb_CampaignResponse()
@@ -91,18 +93,9 @@ package struct ElectionService: Sendable {
     ) async throws -> V3electionpb_ResignResponse {
         guard request.hasLeader else { throw missingLeader }
         var response = V3electionpb_ResignResponse()
-        response.header = try await leave(request.leader, calls)
+        // It is no error if the leadership was already lost.
+        response.header = try await calls.leave(request.leader.key, created: request.leader.rev)
         return response
-    }
-
-    /// Gives up the leadership. It is not an error if that was already lost.
-    private static func leave(
-        _ leader: V3electionpb_LeaderKey, _ calls: CoordinationCalls
-    ) async throws -> Etcdserverpb_ResponseHeader {
-        var request = Etcdserverpb_TxnRequest()
-        request.compare = [.isCreated(leader.key, at: leader.rev)]
-        request.success = [.delete(leader.key)]
-        return try await calls.txn(request).header
     }
 
     private static func leader(

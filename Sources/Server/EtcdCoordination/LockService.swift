@@ -45,10 +45,7 @@ package struct LockService: Sendable {
             return response
         } catch {
             // A session that no longer waits must not block later ones.
-            var leaving = Etcdserverpb_TxnRequest()
-            leaving.compare = [.isCreated(response.key, at: created)]
-            leaving.success = [.delete(response.key)]
-            _ = try? await calls.txn(leaving)
+            _ = try? await calls.leave(response.key, created: created)
             throw error
         }
     }

@@ -27,8 +27,15 @@ public struct MethodCaller: Sendable {
         return try result.get()
     }
 
+    /// The same, but cancelling the task cancels the call.
+    package func callUnlessCancelled(_ path: String, _ message: [UInt8]) async throws(Status) -> [UInt8] {
+        try await open(path, message, halfCloses: true).next()
+    }
+
     /// Opens the streaming method at `path` with one request. The client's side of the stream stays open.
-    public func open(_ path: String, _ message: [UInt8]) -> MethodReplies {
+    public func open(_ path: String, _ message: [UInt8]) -> MethodReplies { open(path, message, halfCloses: false) }
+
+    private func open(_ path: String, _ message: [UInt8], halfCloses: Bool) -> MethodReplies {
         let replies = MethodReplies(eventLoop: eventLoop)
         eventLoop.execute {
             guard let call = begin(path, replies) else {
@@ -38,6 +45,7 @@ public struct MethodCaller: Sendable {
             replies.begun(call)
             call.begin()
             call.send(message)
+            if halfCloses { call.halfClose() }
         }
         return replies
     }

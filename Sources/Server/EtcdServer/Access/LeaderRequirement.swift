@@ -14,12 +14,13 @@ final class LeaderRequirement: Sendable {
         absence = Mutex(LeaderAbsence(electionMilliseconds: electionMilliseconds))
     }
 
-    /// `method`, which refuses calls that require a leader while there is none.
+    /// `method`, which refuses calls that require a leader while there is none. As in etcd, one that was admitted may go on with its
+    /// parts, so a lock's waiter outlasts an election.
     func guarding(_ method: Method) -> Method {
         switch method {
         case .unary(let body):
             return .unary { [self] call, message in
-                if !takesCalls && Self.isAsked(call.metadata) {
+                if !takesCalls && !call.isPart && Self.isAsked(call.metadata) {
                     call.fail(Status(.noLeader))
                 } else {
                     body(call, message)
@@ -27,7 +28,7 @@ final class LeaderRequirement: Sendable {
             }
         case .stream(let open):
             return .stream { [self] call in
-                guard Self.isAsked(call.metadata) else { return open(call) }
+                guard !call.isPart, Self.isAsked(call.metadata) else { return open(call) }
                 guard takesCalls else {
                     call.finish(Status(.noLeader))
                     return RefusedStream()
