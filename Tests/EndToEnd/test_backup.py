@@ -769,6 +769,33 @@ def test_a_member_without_the_key_is_reported(url, directory):
         assert succeeds("backup", "list", url, "--key-file", KEY).count("not encrypted") == 1
 
 
+@pytest.mark.parametrize("starts", ["-+-+", "+-+-"])
+def test_each_change_of_encryption_begins_a_timeline(member_with, url, starts):
+    """A plain one that was taken up again would get from the WAL what was encrypted meanwhile."""
+    member = member_with(None, "--backup-url", url)
+    for number, start in enumerate(starts):
+        ask(member.start(f"--backup-key-file={KEY if start == '+' else ''}"), "KV.Put", key=b"a")
+        backed_up(member)
+        member.stop()
+        assert ("writes it in plain text" in member.log()) == (start == "-" and number > 0)
+    listed = succeeds("backup", "list", url, "--key-file", KEY).splitlines()
+    assert "".join("-" if "not encrypted" in line else "+" for line in listed) == starts
+
+
+def test_a_timeline_is_deleted_only_beside_a_base_snapshot_that_reads(backing_up, url, directory):
+    member = backing_up()
+    member.stop()
+    backed_up(member.start(f"--backup-key-file={KEY}"))
+    member.stop()
+    (base,) = (directory / "backup/000002/base").glob("*.db.*")
+    whole, delete = base.read_bytes(), ["backup", "delete", url, "--timeline", "1", "--key-file", KEY]
+    for damaged in (whole[:-1], whole[:-1] + bytes([whole[-1] ^ 1])):
+        base.write_bytes(damaged)
+        assert "no other timeline can be restored" in utl(*delete).stderr
+    base.write_bytes(whole)
+    succeeds(*delete)
+
+
 @pytest.mark.parametrize("place", ("{data}/member/wal", "{data}//member/wal/", "{data}/wal", "{data}-wal"))
 def test_a_restore_puts_the_log_where_it_is_told(backing_up, member_with, url, place):
     member, restored = backing_up(), member_with(name="restored")

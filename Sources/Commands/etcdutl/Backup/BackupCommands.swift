@@ -128,7 +128,11 @@ enum BackupCommands {
         }
         let catalog = try BackupCatalog(archive)
         let contents = try catalog.line(for: .newest, number: number)
-        guard catalog.lines.contains(where: { $0.line != contents.line && $0.end.hasBase }) else {
+        guard
+            try catalog.lines.reversed().contains(where: {
+                try $0.line != contents.line && archive.hasWholeBase(in: $0)
+            })
+        else {
             throw CommandFailure(
                 .error,
                 "no other timeline can be restored, so this one is kept; if others are encrypted, give --key-file")

@@ -41,7 +41,7 @@ struct Continuation {
     }
 
     /// The same entries make another state from another beginning.
-    private func hasOrigin(of head: BackupHeader, in line: BackupLine) -> Bool {
+    func hasOrigin(of head: BackupHeader, in line: BackupLine) -> Bool {
         let own = history
         // The first release recorded no history, so its files belong to an unrecorded past, and to no forcing but their line's.
         guard let theirs = head.history else {

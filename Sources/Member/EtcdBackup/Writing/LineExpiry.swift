@@ -76,6 +76,13 @@ extension BackupArchive {
         }
     }
 
+    /// Reads a line's bases, the newest first, until one is whole.
+    package func hasWholeBase(in contents: LineContents) throws -> Bool {
+        try contents.bases.reversed().contains { base in
+            try Self.unlessUnusable { try readDatabase(base, of: contents.line) { _ in } } != nil
+        }
+    }
+
     /// Removes a line, whatever it has. Returns the number of removed files.
     package func remove(_ number: Int) throws -> Int {
         let marker = BackupLine.folder(number) + BackupFile.expired.stem

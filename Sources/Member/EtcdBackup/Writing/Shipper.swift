@@ -188,8 +188,14 @@ package struct Shipper {
     private mutating func choose(from survey: Survey, _ now: Int64) -> Action? {
         let status = journal.status
         var mayBeOurs = false
-        for end in survey.ends.reversed()
-        where end.line.opening.clusterID == clusterID && end.line.opening.suffix == suffix {
+        for end in survey.ends.reversed() where end.line.opening.clusterID == clusterID {
+            guard end.line.opening.suffix == suffix else {
+                // A start goes back behind no change of encryption: its log would fill a plain line with what was encrypted since.
+                if current == nil, restorable == nil, continuation.hasOrigin(of: end.line.opening, in: end.line) {
+                    break
+                }
+                continue
+            }
             // Its log would continue the lines from before the fork too, and its store may not.
             if end.head.map(continuation.hasForgottenFork) == true { break }
             guard let head = end.head, end.logFiles < pace.unmergedFiles else { continue }

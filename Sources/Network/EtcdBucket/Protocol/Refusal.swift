@@ -99,6 +99,7 @@ struct Refusal: Sendable {
             case ("AuthorizationHeaderMalformed", _), (_, 300..<400): "check AWS_REGION and AWS_ENDPOINT_URL"
             case (_, 401), (_, 403): "the credentials need the permission \(permission)"
             case (_, 407): "check the user and password in HTTP_PROXY, and NO_PROXY"
+            case (_, 413): "raise the limit on request bodies in the proxy before the store"
             case (_, 501):
                 "the server must support conditional writes (If-None-Match), ListObjectsV2 and any AWS_S3_SSE"
             case ("", 400..<500) where !isTransient:
