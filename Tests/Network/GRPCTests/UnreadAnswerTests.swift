@@ -133,12 +133,16 @@ import Testing
         #expect(!client.channel.isActive)
     }
 
-    @Test func aClientThatStopsReadingIsCutOff() throws {
-        let memory = ResponseMemory(limit: .max)
+    @Test func aClientThatStopsReadingIsCutOffOnlyIfOthersWait() throws {
+        let memory = ResponseMemory(limit: 1 << 20)
         let (client, socket, _) = try makeSlowClient(answer: 2 << 20) { $0.responseMemory = memory }
         try client.write(Array("GET / HTTP/1.1\r\nhost: a\r\n\r\n".utf8))
         for _ in 0..<5 { socket.takeOne() }
-        client.loop.advanceTime(by: .seconds(11))
+        client.loop.advanceTime(by: .minutes(10))
+        #expect(client.channel.isActive)
+        withExtendedLifetime(memory.budget.claim(1 << 20, for: .max, user: { 0 }, on: client.loop, granted: {})) {
+            client.loop.advanceTime(by: .seconds(2))
+        }
         #expect(!client.channel.isActive)
         while socket.held > 0 { socket.takeOne() }
         #expect(memory.used == 0, "what was never given to the socket is off the account too")

@@ -11,7 +11,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
 
-    /// The most bytes in one write. A client that reads this much within `Configuration.idleTimeout` is not cut off.
+    /// The most bytes in one write. The end of each shows that the client reads.
     static let slice = 64 << 10
     /// How many bytes the socket is given at a time: enough to keep it busy for a turn of the loop.
     static let window = 4 * slice
@@ -60,7 +60,6 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private(set) var isDraining = false
     private var droppedBytes = 0
     private var idleTimer: Scheduled<Void>?
-    private var stallTimer: Scheduled<Void>?
 
     /// Bytes of responses that the socket has not taken.
     private(set) var pendingBytes = 0 {
@@ -75,8 +74,6 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private var isChunked = false
     private var isGiving = false
     private var givesLater = false
-    /// When the socket last took bytes.
-    private var lastProgress = NIODeadline.now()
     private var producerWaits = false
 
     /// - Parameters:
@@ -121,8 +118,6 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private func leave() {
         idleTimer?.cancel()
         idleTimer = nil
-        stallTimer?.cancel()
-        stallTimer = nil
         unread?.stall.stop()
         context = nil
         encoder = nil
@@ -181,7 +176,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         let channel = context.channel
         idleTimer = context.eventLoop.scheduleTask(in: server.configuration.idleTimeout) { [weak self] in
             guard let self else { return }
-            // A client that is still reading the last response is not idle. `watchForStall` watches it.
+            // A client that is still reading the last response is not idle. It may pause until others need its memory.
             if owesAnswers { expectRequest() } else { channel.close(promise: nil) }
         }
     }
@@ -263,24 +258,20 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
 
     /// Queues a chunk of the body. Unless it `flushes`, more or the end follows at once.
     func write(_ bytes: [UInt8], flushes: Bool) {
-        guard let context, !bytes.isEmpty else { return }
-        if !owesAnswers { lastProgress = context.eventLoop.now }
+        guard context != nil, !bytes.isEmpty else { return }
         pendingBytes += bytes.count
         if pendingBytes >= server.configuration.highWaterMark { producerWaits = true }
         waiting.append(PendingWrite(bytes: bytes[...], isChunk: isChunked))
-        watchForStall()
         if flushes { give() }
     }
 
     /// The response is whole; the connection takes the next request or ends.
     func finish(_ finished: HTTP1Exchange, keepsAlive: Bool) {
-        guard let context, exchange === finished else { return }
+        guard context != nil, exchange === finished else { return }
         exchange = nil
         intake.endRequest()
         setReading(true)
-        if !owesAnswers { lastProgress = context.eventLoop.now }
         phase = .ending(keepsAlive: keepsAlive)
-        watchForStall()
         give()
     }
 
@@ -371,8 +362,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     }
 
     private func wasTaken() {
-        guard let context else { return }
-        lastProgress = context.eventLoop.now
+        guard context != nil else { return }
         if producerWaits, pendingBytes <= server.configuration.lowWaterMark {
             producerWaits = false
             exchange?.drained()
@@ -412,19 +402,6 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         idleTimer?.cancel()
         idleTimer = context.eventLoop.scheduleTask(in: Self.maximumDropping) { channel.close(promise: nil) }
         context.close(mode: .output, promise: nil)
-    }
-
-    /// Closes the connection when a response waits and the client has read nothing for `idleTimeout`.
-    private func watchForStall() {
-        guard stallTimer == nil, let context else { return }
-        let limit = server.configuration.idleTimeout
-        stallTimer = context.eventLoop.scheduleTask(deadline: lastProgress + limit) { [weak self] in
-            guard let self else { return }
-            stallTimer = nil
-            guard owesAnswers, let context = self.context else { return }
-            guard context.eventLoop.now - lastProgress >= limit else { return watchForStall() }
-            closeUnread()
-        }
     }
 
     private func closeUnread() {
