@@ -114,8 +114,6 @@ def test_lock_answers(pair):
         for lease in (7, 8, -9):
             calls("Lease.LeaseGrant", ID=lease, TTL=100)
         calls("Lock.Lock", name=b"a", lease=7)
-        # The session has it already.
-        calls("Lock.Lock", name=b"a", lease=7)
         calls("Lock.Lock", name=b"", lease=7)
         calls("Lock.Lock", name=b"\xff", lease=8)
         calls("Lock.Lock", name=b"negative", lease=-9)
@@ -127,6 +125,8 @@ def test_lock_answers(pair):
         calls("Lock.Lock", name=b"a", lease=8)
         calls("Lease.LeaseRevoke", ID=8)
         calls.everything()
+        # The session has it already. This comes last, since it takes a revision that etcd does not.
+        calls("Lock.Lock", name=b"", lease=7)
 
     pair.compare_calls(script)
 
@@ -200,7 +200,6 @@ def test_election_answers(pair):
         for lease in (7, -8):
             calls("Lease.LeaseGrant", ID=lease, TTL=100)
         leader = calls("Election.Campaign", name=b"e", lease=7, value=b"one").leader
-        calls("Election.Campaign", name=b"e", lease=7, value=b"one")
         # A leader that campaigns again says another value.
         calls("Election.Campaign", name=b"e", lease=7, value=b"two")
         calls("Election.Leader", name=b"e")
@@ -221,6 +220,7 @@ def test_election_answers(pair):
         calls("Election.Proclaim", leader=leader, value=b"x")
         calls("Election.Campaign", name=b"f", lease=-8)
         calls.everything()
+        calls("Election.Campaign", name=b"f", lease=-8)
 
     pair.compare_calls(script)
 
@@ -520,6 +520,24 @@ def test_a_call_that_timed_out_does_not_remove_the_key_of_its_retry(cluster_with
     good(retry.answer())
     assert isinstance(client.call(method, name=b"n", lease=3, timeout=0.5), Failure)
     assert b"n/2" in keys(client, b"n/")
+
+
+@pytest.mark.ours_only
+@pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
+def test_a_call_that_ends_late_does_not_remove_the_key_of_its_retry(member_with, client_of, method):
+    client = client_of(member_with().start())
+    grant(client, 1, 2)
+    good(client.call(method, name=b"n", lease=1))
+    first = Waiting(client, method, name=b"n", lease=2)
+    standing(client, b"n/", 2)
+    retry = Waiting(client, method, name=b"n", lease=2)
+    wait_until(lambda: client.call("KV.Range", key=b"n/2").kvs[0].version == 2, "the retry to take the key over")
+    index = client.call("Maintenance.Status").raftIndex
+    first.cancel()
+    wait_until(lambda: client.call("Maintenance.Status").raftAppliedIndex > index, "the first call to clean up")
+    good(client.call("Lease.LeaseRevoke", ID=1))
+    good(retry.answer())
+    assert keys(client, b"n/") == [b"n/2"]
 
 
 @pytest.mark.ours_only

@@ -17,11 +17,11 @@ struct CoordinationCalls: Sendable {
         try await call(.range, request)
     }
 
-    /// Removes `key` if it was `created` at that revision, also when the client has gone.
-    func leave(_ key: Data, created: Int64) async throws -> Etcdserverpb_ResponseHeader {
+    /// Removes the key of `condition` if that holds, also when the client has gone.
+    func delete(if condition: Etcdserverpb_Compare) async throws -> Etcdserverpb_ResponseHeader {
         var request = Etcdserverpb_TxnRequest()
-        request.compare = [.isCreated(key, at: created)]
-        request.success = [.delete(key)]
+        request.compare = [condition]
+        request.success = [.delete(condition.key)]
         return try await Task { [request] in try await txn(request).header }.value
     }
 

@@ -39,30 +39,19 @@ package struct ElectionService: Sendable {
         var leader = V3electionpb_LeaderKey()
         leader.name = request.name
         leader.lease = try await calls.session(request.lease)
-        leader.key = line.keys.key(of: leader.lease)
-        var entry = Etcdserverpb_TxnRequest()
-        entry.compare = [.isCreated(leader.key, at: 0)]
-        entry.success = [.put(leader.key, request.value, lease: leader.lease)]
-        entry.failure = [.get(leader.key)]
-        let entered = try await calls.txn(entry)
-        leader.rev = entered.header.revision
+        let place = try await line.enter(lease: leader.lease, value: request.value)
+        (leader.key, leader.rev) = (place.key, place.created)
+        var response = V3electionpb_CampaignResponse()
+        (response.header, response.leader) = (place.header, leader)
+        guard !place.isFirst else { return response }
         do {
-            if !entered.succeeded, let own = entered.kvs(of: 0).first {
-                leader.rev = own.createRevision
-                if own.value != request.value { _ = try await announce(request.value, leader, calls) }
-            }
             try await line.waitForTurn(before: leader.rev)
             try Task.checkCancellation()
         } catch {
             // As in etcd, a candidate that an error of the cluster has stopped stays in line, and may come back.
-            if Task.isCancelled || error as? Status == notLeader {
-                _ = try? await calls.leave(leader.key, created: leader.rev)
-            }
+            if Task.isCancelled { await line.leave(place) }
             throw error
         }
-        var response = V3electionpb_CampaignResponse()
-        response.header = entered.header
-        response.leader = leader
         return response
     }
 
@@ -94,7 +83,7 @@ package struct ElectionService: Sendable {
         guard request.hasLeader else { throw missingLeader }
         var response = V3electionpb_ResignResponse()
         // It is no error if the leadership was already lost.
-        response.header = try await calls.leave(request.leader.key, created: request.leader.rev)
+        response.header = try await calls.delete(if: .isCreated(request.leader.key, at: request.leader.rev))
         return response
     }
 

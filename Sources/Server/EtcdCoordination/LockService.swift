@@ -26,26 +26,17 @@ package struct LockService: Sendable {
     ) async throws -> V3lockpb_LockResponse {
         let line = WaitingLine(of: request.name, calls: calls)
         let lease = try await calls.session(request.lease)
+        let place = try await line.enter(lease: lease, value: Data())
         var response = V3lockpb_LockResponse()
-        response.key = line.keys.key(of: lease)
-        var entry = Etcdserverpb_TxnRequest()
-        entry.compare = [.isCreated(response.key, at: 0)]
-        entry.success = [.put(response.key, Data(), lease: lease), .range(line.first)]
-        // The session is already in line, or has the lock.
-        entry.failure = [.get(response.key), .range(line.first)]
-        let entered = try await calls.txn(entry)
-        var created = entered.header.revision
-        if !entered.succeeded, let own = entered.kvs(of: 0).first { created = own.createRevision }
-        response.header = entered.header
-        guard let owner = entered.kvs(of: 1).first, owner.createRevision != created else { return response }
+        (response.key, response.header) = (place.key, place.header)
+        guard !place.isFirst else { return response }
         do {
-            try await line.waitForTurn(before: created)
+            try await line.waitForTurn(before: place.created)
             response.header = try await header(of: response.key, calls)
             try Task.checkCancellation()
             return response
         } catch {
-            // A session that no longer waits must not block later ones.
-            _ = try? await calls.leave(response.key, created: created)
+            await line.leave(place)
             throw error
         }
     }

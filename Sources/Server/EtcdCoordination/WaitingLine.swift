@@ -29,6 +29,37 @@ struct WaitingLine: Sendable {
         return request
     }
 
+    /// Where a call stands in line.
+    struct Place {
+        var key: Data
+        /// The revisions at which the session got in line, and at which this call wrote the key.
+        var created: Int64
+        var written: Int64
+        var isFirst: Bool
+        var header: Etcdserverpb_ResponseHeader
+    }
+
+    /// A session that is in line keeps its place. Unlike in etcd its key is written again, so that an earlier call which has timed
+    /// out cannot remove it any more. That would leave two holders.
+    func enter(lease: Int64, value: Data) async throws -> Place {
+        let key = keys.key(of: lease)
+        var entry = Etcdserverpb_TxnRequest()
+        entry.success = [.get(key), .put(key, value, lease: lease), .range(first)]
+        let entered = try await calls.txn(entry)
+        let written = entered.header.revision
+        let created = entered.kvs(of: 0).first?.createRevision ?? written
+        var header = entered.header
+        // etcd responds with the revision at which it has found the key.
+        if created < written { header.revision -= 1 }
+        let isFirst = entered.kvs(of: 2).first?.createRevision == created
+        return Place(key: key, created: created, written: written, isFirst: isFirst, header: header)
+    }
+
+    /// A session that no longer waits must not block later ones.
+    func leave(_ place: Place) async {
+        _ = try? await calls.delete(if: .isWritten(place.key, at: place.written))
+    }
+
     /// Returns when all keys that were created before `revision` are gone. Each session watches only the key before its
     /// own, so that a deletion wakes one session and not all.
     func waitForTurn(before revision: Int64) async throws {
@@ -86,6 +117,11 @@ extension Etcdserverpb_Compare {
         compare.key = key
         compare.createRevision = revision
         return compare
+    }
+
+    /// Whether `key` was last written at `revision`.
+    static func isWritten(_ key: Data, at revision: Int64) -> Etcdserverpb_Compare {
+        .with { ($0.result, $0.target, $0.key, $0.modRevision) = (.equal, .mod, key, revision) }
     }
 }
 
