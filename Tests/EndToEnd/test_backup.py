@@ -767,6 +767,11 @@ def test_a_member_without_the_key_is_reported(url, directory):
         doctor = subprocess.run(command, capture_output=True, text=True, check=False)
         assert doctor.returncode == 2 and f"but not {forgetful.name}," in " ".join(doctor.stdout.split()), doctor
         assert succeeds("backup", "list", url, "--key-file", KEY).count("not encrypted") == 1
+        forgetful.stop()
+        cluster.leader().put("meanwhile")
+        backed_up(cluster.leader())
+        forgetful.start("--backup-key-file=")
+        wait_until(lambda: "writes it in plain text" in forgetful.log(), "the member to say so again", 120)
 
 
 @pytest.mark.parametrize("starts", ["-+-+", "+-+-"])

@@ -204,6 +204,12 @@ package struct Shipper {
                 if position?.line != end.line || position?.isContinued != true {
                     notes.append(.joinedLine(end.line.number, head.end))
                     joinedAt = now
+                    let encrypted = survey.ends.last {
+                        $0.line.opening.isEncrypted && $0.reach > end.reach && $0.line.opening.clusterID == clusterID
+                    }
+                    if let encrypted, !end.line.opening.isEncrypted {
+                        notes.append(.droppedEncryption(after: encrypted.line.number))
+                    }
                 }
                 adopt(end, readAt: survey.startedAt, now)
                 return nil
