@@ -129,6 +129,8 @@ import Testing
         #expect(socket.taken > 2 << 20)
         // Once all is taken the connection is idle, and not kept for ever.
         while socket.held > 0 { socket.takeOne() }
+        // The end of a response is a write without bytes.
+        socket.takeOne()
         client.loop.advanceTime(by: .seconds(21))
         #expect(!client.channel.isActive)
     }

@@ -10,9 +10,9 @@ import Testing
 @testable import EtcdServer
 
 @Suite struct ViewReleaseTests {
-    /// The client of a response of a gigabyte reads nothing for half an hour.
-    @Test(arguments: [true, false])
-    func aPausedReaderTimesOutOnlyIfItMustKeepItsView(canMove: Bool) throws {
+    /// The client reads nothing for half an hour, and all responses have a megabyte.
+    @Test(arguments: [(true, 1 << 30, "waits at 30"), (false, 900_000, "queued at 1"), (false, 1 << 30, "fails at 2")])
+    func aPausedReaderTimesOutOnlyIfItMustKeepItsView(canMove: Bool, bytes: Int, outcome: String) throws {
         let store = try Store(backend: Backend(disk: MemoryDisk(), path: "db"))
         let (loop, threads) = (EmbeddedEventLoop(), NIOThreadPool.singleton)
         let reads = LargeReads(
@@ -21,18 +21,17 @@ import Testing
         defer { release.end() }
         nonisolated(unsafe) var hasTimedOut = false
         release.watch(on: loop, link: nil) { hasTimedOut = true }
-        var (minutes, moves) = (0, 0)
-        while minutes < 30, !hasTimedOut {
+        var (minutes, moves, isQueued) = (0, 0, false)
+        while minutes < 30, !hasTimedOut, !isQueued {
             loop.advanceTime(by: .minutes(1))
             minutes += 1
             let move = { (_: StoreView) in
                 moves += 1
                 return canMove
             }
-            let isDue = release.admitsChunk(isWritable: false, bytes: 1 << 30, on: loop, move: move) {}
-            #expect(!isDue)
+            isQueued = release.admitsChunk(isWritable: false, bytes: bytes, on: loop, move: move) {}
         }
-        #expect(minutes == (canMove ? 30 : 2))
+        #expect("\(hasTimedOut ? "fails" : isQueued ? "queued" : "waits") at \(minutes)" == outcome)
         #expect(moves == minutes)
     }
 }

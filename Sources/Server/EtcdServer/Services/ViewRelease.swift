@@ -17,7 +17,7 @@ final class ViewRelease: @unchecked Sendable {
     /// A later compaction frees pages of the view.
     private var compactedRevision: Int64
     private var isWaiting = false
-    /// Whether the read is on a view that it should have left.
+    /// Whether a timeout has passed on this view. The next one ends the read.
     private var isOverdue = false
     private var timeout: ResponseTimeout?
     private var link: LinkProgress?
@@ -65,11 +65,12 @@ final class ViewRelease: @unchecked Sendable {
         if reserved == nil, case let view = reads.publisher.latest(),
             isOverdue || view.compactedRevision > compactedRevision
         {
-            isOverdue = !move(view)
-            if !isOverdue {
+            // At half of the budget other reads begin to wait, so only a read that would fail takes more.
+            let room = reads.memory.limit / (isOverdue ? 1 : 4) - reads.memory.budget.used
+            if move(view) {
+                isOverdue = false
                 compactedRevision = Self.finishedCompaction(in: view)
-            } else if bytes <= maximumQueued, reads.memory.budget.used + bytes <= reads.memory.limit / 4 {
-                // At half of the budget other reads would wait.
+            } else if bytes <= min(maximumQueued, room) {
                 reserved = reads.memory.budget.take(bytes, for: connection)
             }
         }
