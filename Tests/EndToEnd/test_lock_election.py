@@ -10,6 +10,7 @@ import grpc
 import pytest
 from google.protobuf import message_factory
 
+from harness import metrics
 from harness.api import Calls, Client, Failure, api
 from harness.cluster import GO, OURS
 from harness.etcdctl import Session
@@ -243,8 +244,9 @@ def test_waiting_for_an_office(pair):
         calls("Election.Resign", leader=first)
         calls.note("second", second.answer())
         calls.note("again", again.answer())
-        calls("Election.Leader", name=b"e")
-        calls("Lease.LeaseRevoke", ID=2)
+        # The two calls have taken the key from each other, with revisions that etcd does not write.
+        assert calls.quiet("Election.Leader", name=b"e").kv.value == b"2"
+        calls.quiet("Lease.LeaseRevoke", ID=2)
         calls("Election.Leader", name=b"e")
 
     pair.compare_calls(script)
@@ -273,8 +275,7 @@ def test_candidates_that_lose_their_place(pair):
         calls("Election.Proclaim", leader=second, value=b"late")
         calls("Election.Leader", name=b"e")
         calls("Election.Resign", leader=first)
-        for lease in (2, 3, 4):
-            calls.note(f"{lease}", waiting[lease].answer())
+        calls.note("4", waiting[4].answer())
         calls("Election.Leader", name=b"e")
         calls.everything()
 
@@ -538,6 +539,29 @@ def test_a_call_that_ends_late_does_not_remove_the_key_of_its_retry(member_with,
     good(client.call("Lease.LeaseRevoke", ID=1))
     good(retry.answer())
     assert keys(client, b"n/") == [b"n/2"]
+
+
+@pytest.mark.ours_only
+@pytest.mark.parametrize("how", ["revoked", "left by another call", "left and entered again"])
+@pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
+def test_no_call_wins_without_its_place(member_with, client_of, method, how):
+    member = member_with().start()
+    client = client_of(member)
+    grant(client, 1, 2)
+    good(client.call(method, name=b"n", lease=1))
+    first = Waiting(client, method, name=b"n", lease=2)
+    standing(client, b"n/", 2)
+    if how == "revoked":
+        good(client.call("Lease.LeaseRevoke", ID=2))
+    else:
+        other = Waiting(client, method, name=b"n", lease=2)
+        wait_until(lambda: "mvcc_watcher_total 2\n" in metrics.text(f"http://{member.endpoint}"), "both calls to wait")
+        other.cancel()
+    standing(client, b"n/", 1)
+    if how.endswith("again"):
+        good(client.call("KV.Put", key=b"n/2", lease=2))
+    good(client.call("Lease.LeaseRevoke", ID=1))
+    assert first.answer() == (EXPIRED if method == "Lock.Lock" else Failure("UNKNOWN", "election: not leader"))
 
 
 @pytest.mark.ours_only

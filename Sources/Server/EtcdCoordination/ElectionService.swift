@@ -45,8 +45,7 @@ package struct ElectionService: Sendable {
         (response.header, response.leader) = (place.header, leader)
         guard !place.isFirst else { return response }
         do {
-            try await line.waitForTurn(before: leader.rev)
-            try Task.checkCancellation()
+            guard try await line.win(place) != nil else { throw notLeader }
         } catch {
             // As in etcd, a candidate that an error of the cluster has stopped stays in line, and may come back.
             if Task.isCancelled { await line.leave(place) }

@@ -31,23 +31,13 @@ package struct LockService: Sendable {
         (response.key, response.header) = (place.key, place.header)
         guard !place.isFirst else { return response }
         do {
-            try await line.waitForTurn(before: place.created)
-            response.header = try await header(of: response.key, calls)
-            try Task.checkCancellation()
+            guard let header = try await line.win(place) else { throw Status(.unknown, "mutex: session is expired") }
+            response.header = header
             return response
         } catch {
             await line.leave(place)
             throw error
         }
-    }
-
-    /// The header of the response. Throws if the key was lost during the wait, because the lock is then not held.
-    private static func header(of key: Data, _ calls: CoordinationCalls) async throws -> Etcdserverpb_ResponseHeader {
-        var request = Etcdserverpb_RangeRequest()
-        request.key = key
-        let own = try await calls.range(request)
-        guard !own.kvs.isEmpty else { throw Status(.unknown, "mutex: session is expired") }
-        return own.header
     }
 
     private static func unlock(

@@ -6,6 +6,9 @@ import FoundationEssentials
 /// oldest key has the lock or the leadership. etcd's client libraries use the same keys, so that they and the services
 /// can wait in the same line.
 ///
+/// The calls of one session share its key, as one that has timed out and its retry do. Only the call that has written the key last
+/// may win with it or remove it, or a late removal would leave two holders.
+///
 /// This is what `LockService` and `ElectionService` are built on. The module uses only etcd's ordinary calls
 /// (`CoordinationCalls`) and keeps no state of its own between them.
 struct WaitingLine: Sendable {
@@ -39,20 +42,44 @@ struct WaitingLine: Sendable {
         var header: Etcdserverpb_ResponseHeader
     }
 
-    /// A session that is in line keeps its place. Unlike in etcd its key is written again, so that an earlier call which has timed
-    /// out cannot remove it any more. That would leave two holders.
+    /// A session that is in line keeps its place, and this call takes its key over. The write depends on the last one, so that it
+    /// does nothing if it comes late, after that of a retry.
     func enter(lease: Int64, value: Data) async throws -> Place {
         let key = keys.key(of: lease)
-        var entry = Etcdserverpb_TxnRequest()
-        entry.success = [.get(key), .put(key, value, lease: lease), .range(first)]
-        let entered = try await calls.txn(entry)
-        let written = entered.header.revision
-        let created = entered.kvs(of: 0).first?.createRevision ?? written
-        var header = entered.header
-        // etcd responds with the revision at which it has found the key.
-        if created < written { header.revision -= 1 }
-        let isFirst = entered.kvs(of: 2).first?.createRevision == created
-        return Place(key: key, created: created, written: written, isFirst: isFirst, header: header)
+        // Only a guess, which saves a retry one commit.
+        var known = try? await calls.range(.with { ($0.key, $0.serializable) = (key, true) }).kvs.first
+        while true {
+            var entry = Etcdserverpb_TxnRequest()
+            entry.compare = [.isWritten(key, at: known?.modRevision ?? 0)]
+            entry.success = [.put(key, value, lease: lease), .range(first)]
+            entry.failure = [.get(key)]
+            let entered = try await calls.txn(entry)
+            guard entered.succeeded else {
+                known = entered.kvs(of: 0).first
+                continue
+            }
+            var header = entered.header
+            let (created, written) = (known?.createRevision ?? header.revision, header.revision)
+            // etcd responds with the revision at which it has found the key.
+            if known != nil { header.revision -= 1 }
+            let isFirst = entered.kvs(of: 1).first?.createRevision == created
+            return Place(key: key, created: created, written: written, isFirst: isFirst, header: header)
+        }
+    }
+
+    /// Waits until `place` is the first. Returns the header of that moment, or nil if its key was lost.
+    func win(_ place: Place) async throws -> Etcdserverpb_ResponseHeader? {
+        try await waitForTurn(before: place.created)
+        let own = try await calls.range(.with { $0.key = place.key })
+        try Task.checkCancellation()
+        guard let pair = own.kvs.first else { return nil }
+        if pair.modRevision == place.written { return own.header }
+        var takeover = Etcdserverpb_TxnRequest()
+        takeover.compare = [.isCreated(place.key, at: place.created)]
+        takeover.success = [
+            .with { $0.requestPut = .with { ($0.key, $0.ignoreValue, $0.ignoreLease) = (place.key, true, true) } }
+        ]
+        return try await calls.txn(takeover).succeeded ? own.header : nil
     }
 
     /// A session that no longer waits must not block later ones.
@@ -62,7 +89,7 @@ struct WaitingLine: Sendable {
 
     /// Returns when all keys that were created before `revision` are gone. Each session watches only the key before its
     /// own, so that a deletion wakes one session and not all.
-    func waitForTurn(before revision: Int64) async throws {
+    private func waitForTurn(before revision: Int64) async throws {
         var request = Etcdserverpb_RangeRequest()
         request.key = keys.prefix
         request.rangeEnd = keys.end
