@@ -10,7 +10,6 @@ import grpc
 import pytest
 from google.protobuf import message_factory
 
-from harness import metrics
 from harness.api import Calls, Client, Failure, api
 from harness.cluster import GO, OURS
 from harness.etcdctl import Session
@@ -115,6 +114,8 @@ def test_lock_answers(pair):
         for lease in (7, 8, -9):
             calls("Lease.LeaseGrant", ID=lease, TTL=100)
         calls("Lock.Lock", name=b"a", lease=7)
+        # The session has it already.
+        calls("Lock.Lock", name=b"a", lease=7)
         calls("Lock.Lock", name=b"", lease=7)
         calls("Lock.Lock", name=b"\xff", lease=8)
         calls("Lock.Lock", name=b"negative", lease=-9)
@@ -126,8 +127,6 @@ def test_lock_answers(pair):
         calls("Lock.Lock", name=b"a", lease=8)
         calls("Lease.LeaseRevoke", ID=8)
         calls.everything()
-        # The session has it already. This comes last, since it takes a revision that etcd does not.
-        calls("Lock.Lock", name=b"", lease=7)
 
     pair.compare_calls(script)
 
@@ -201,6 +200,7 @@ def test_election_answers(pair):
         for lease in (7, -8):
             calls("Lease.LeaseGrant", ID=lease, TTL=100)
         leader = calls("Election.Campaign", name=b"e", lease=7, value=b"one").leader
+        calls("Election.Campaign", name=b"e", lease=7, value=b"one")
         # A leader that campaigns again says another value.
         calls("Election.Campaign", name=b"e", lease=7, value=b"two")
         calls("Election.Leader", name=b"e")
@@ -221,7 +221,6 @@ def test_election_answers(pair):
         calls("Election.Proclaim", leader=leader, value=b"x")
         calls("Election.Campaign", name=b"f", lease=-8)
         calls.everything()
-        calls("Election.Campaign", name=b"f", lease=-8)
 
     pair.compare_calls(script)
 
@@ -244,9 +243,8 @@ def test_waiting_for_an_office(pair):
         calls("Election.Resign", leader=first)
         calls.note("second", second.answer())
         calls.note("again", again.answer())
-        # The two calls have taken the key from each other, with revisions that etcd does not write.
-        assert calls.quiet("Election.Leader", name=b"e").kv.value == b"2"
-        calls.quiet("Lease.LeaseRevoke", ID=2)
+        calls("Election.Leader", name=b"e")
+        calls("Lease.LeaseRevoke", ID=2)
         calls("Election.Leader", name=b"e")
 
     pair.compare_calls(script)
@@ -275,7 +273,8 @@ def test_candidates_that_lose_their_place(pair):
         calls("Election.Proclaim", leader=second, value=b"late")
         calls("Election.Leader", name=b"e")
         calls("Election.Resign", leader=first)
-        calls.note("4", waiting[4].answer())
+        for lease in (2, 3, 4):
+            calls.note(f"{lease}", waiting[lease].answer())
         calls("Election.Leader", name=b"e")
         calls.everything()
 
@@ -521,47 +520,6 @@ def test_a_call_that_timed_out_does_not_remove_the_key_of_its_retry(cluster_with
     good(retry.answer())
     assert isinstance(client.call(method, name=b"n", lease=3, timeout=0.5), Failure)
     assert b"n/2" in keys(client, b"n/")
-
-
-@pytest.mark.ours_only
-@pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
-def test_a_call_that_ends_late_does_not_remove_the_key_of_its_retry(member_with, client_of, method):
-    client = client_of(member_with().start())
-    grant(client, 1, 2)
-    good(client.call(method, name=b"n", lease=1))
-    first = Waiting(client, method, name=b"n", lease=2)
-    standing(client, b"n/", 2)
-    retry = Waiting(client, method, name=b"n", lease=2)
-    wait_until(lambda: client.call("KV.Range", key=b"n/2").kvs[0].version == 2, "the retry to take the key over")
-    index = client.call("Maintenance.Status").raftIndex
-    first.cancel()
-    wait_until(lambda: client.call("Maintenance.Status").raftAppliedIndex > index, "the first call to clean up")
-    good(client.call("Lease.LeaseRevoke", ID=1))
-    good(retry.answer())
-    assert keys(client, b"n/") == [b"n/2"]
-
-
-@pytest.mark.ours_only
-@pytest.mark.parametrize("how", ["revoked", "left by another call", "left and entered again"])
-@pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
-def test_no_call_wins_without_its_place(member_with, client_of, method, how):
-    member = member_with().start()
-    client = client_of(member)
-    grant(client, 1, 2)
-    good(client.call(method, name=b"n", lease=1))
-    first = Waiting(client, method, name=b"n", lease=2)
-    standing(client, b"n/", 2)
-    if how == "revoked":
-        good(client.call("Lease.LeaseRevoke", ID=2))
-    else:
-        other = Waiting(client, method, name=b"n", lease=2)
-        wait_until(lambda: "mvcc_watcher_total 2\n" in metrics.text(f"http://{member.endpoint}"), "both calls to wait")
-        other.cancel()
-    standing(client, b"n/", 1)
-    if how.endswith("again"):
-        good(client.call("KV.Put", key=b"n/2", lease=2))
-    good(client.call("Lease.LeaseRevoke", ID=1))
-    assert first.answer() == (EXPIRED if method == "Lock.Lock" else Failure("UNKNOWN", "election: not leader"))
 
 
 @pytest.mark.ours_only

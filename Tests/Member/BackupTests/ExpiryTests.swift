@@ -118,6 +118,17 @@ import Testing
         #expect(attempts < 30, "each copies the database, so the pauses still grow")
     }
 
+    /// With so short a retention, no base ever gets as old as a member may take to find the new line.
+    @Test(arguments: [(19, [1, 2]), (20, [2])] as [(Int64, [Int])])
+    func anEarlierLineGoesOnceTheNextHasSettled(settled: Int64, left: [Int]) throws {
+        try line(1, "a", 1...13)
+        let own = try line(2, "a", 20...26)
+        let first = try #require(site.archive.files(of: own).bases.first)
+        try site.archive.remove([.info(first), .database(first)], of: own, start: 26)
+        _ = try site.archive.removeLines(before: own, cutoff: 26 * Self.hour, settled: settled * Self.hour)
+        #expect(try BackupCatalog(site.archive).lines.map(\.line.number) == left)
+    }
+
     /// Readings of bases, 0 for those of the first release, and how many are old at the reading 10.
     @Test(
         arguments: [([], 0), ([5, 20], 1), ([0, 0, 20], 2), ([5, 20, 0], 1), ([90, 99, 0, 5, 20], 4)]

@@ -14,20 +14,21 @@ extension BackupArchive {
     }
 
     /// Removes the lines that lead to a base whose ``Odometer`` reading is at most `cutoff`. Returns the number of removed files.
-    /// What a member may still be writing to stays until that reading is also at most `settled`.
+    /// What a member may still be writing to stays until the reading of that base, or of its line's opening, is at most `settled`.
     func removeLines(before own: BackupLine, cutoff: Int64, settled: Int64 = .max) throws -> Int {
-        var count = settled < cutoff ? try removeLines(before: own, cutoff: settled) : 0
+        var count = 0
         for number in try lineNumbers() where number < own.number {
             guard try isRemoved(number) else { continue }
             count += try clear(number, keepsMarker: own.number - number <= Self.markedLines)
         }
         let ends = try survey().ends
         guard let (line, base) = try newestBase(from: own, among: ends, cutoff: cutoff) else { return count }
+        let isSettled = min(base.elapsed, line.opening.elapsed) <= settled
         let passed = Ancestry(ends).lines(leadingTo: [line.opening, base])
         // Lines of the first release never expire, and only the one that the upgrade has continued leads on from them.
         let hasUnrecorded = ends.contains { $0.last.history == nil }
         let old = ends.filter {
-            settled >= cutoff && $0.line.number < line.number && $0.head?.isAnybodysPast == false
+            isSettled && $0.line.number < line.number && $0.head?.isAnybodysPast == false
                 && passed.contains($0.line.opening.lineID) && !(hasUnrecorded && $0.line.opening.history == nil)
         }
         // Nobody else lets an earlier line's files expire, and a full store may need their room for this line's first base.
