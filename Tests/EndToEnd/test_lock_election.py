@@ -1,6 +1,7 @@
 """Locks and elections as services: the same answers as etcd's, the same line for them and for etcd's own clients."""
 
 import contextlib
+import os
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +11,7 @@ import grpc
 import pytest
 from google.protobuf import message_factory
 
+from harness import metrics
 from harness.api import Calls, Client, Failure, api
 from harness.cluster import GO, OURS
 from harness.etcdctl import Session
@@ -273,8 +275,7 @@ def test_candidates_that_lose_their_place(pair):
         calls("Election.Proclaim", leader=second, value=b"late")
         calls("Election.Leader", name=b"e")
         calls("Election.Resign", leader=first)
-        for lease in (2, 3, 4):
-            calls.note(f"{lease}", waiting[lease].answer())
+        calls.note("4", waiting[4].answer())
         calls("Election.Leader", name=b"e")
         calls.everything()
 
@@ -497,6 +498,8 @@ def test_a_line_over_all_members(cluster_with, kinds):
 def paused(members):
     for member in members:
         member.process.send_signal(signal.SIGSTOP)
+        # Its other threads run on until one has taken the signal.
+        os.waitid(os.P_PID, member.process.pid, os.WSTOPPED)
     try:
         yield
     finally:
@@ -520,6 +523,61 @@ def test_a_call_that_timed_out_does_not_remove_the_key_of_its_retry(cluster_with
     good(retry.answer())
     assert isinstance(client.call(method, name=b"n", lease=3, timeout=0.5), Failure)
     assert b"n/2" in keys(client, b"n/")
+
+
+def reaches(member, gauge: str, value: int) -> None:
+    wait_until(lambda: f"{gauge} {value}\n" in metrics.text(f"http://{member.endpoint}"), f"{gauge} to be {value}")
+
+
+@pytest.mark.ours_only
+@pytest.mark.parametrize("ends", ["first", "retry", "lease"])
+@pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
+def test_no_call_wins_without_its_key(member_with, client_of, method, ends):
+    member = member_with().start()
+    client, waiting = client_of(member), {}
+    grant(client, 1, 2)
+    good(client.call(method, name=b"n", lease=1))
+    for name in ("first", "retry"):
+        waiting[name] = Waiting(client, method, name=b"n", lease=2)
+        reaches(member, "mvcc_watcher_total", len(waiting))
+    if ends == "lease":
+        good(client.call("Lease.LeaseRevoke", ID=2))
+    else:
+        waiting.pop(ends).cancel()
+    standing(client, b"n/", 1)
+    good(client.call("Lease.LeaseRevoke", ID=1))
+    if ends == "first":
+        good(waiting["retry"].answer())
+        assert keys(client, b"n/") == [b"n/2"]
+    else:
+        for call in waiting.values():
+            assert call.answer() == (EXPIRED if method == "Lock.Lock" else Failure("UNKNOWN", "election: not leader"))
+
+
+@pytest.mark.ours_only
+@pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
+def test_under_auth_a_cancelled_call_leaves_the_line_unless_it_is_the_first(cluster_with, client_of, method):
+    cluster = cluster_with(OURS, OURS, OURS, election_timeout=5000)
+    member = cluster.leader()
+    client, followers = client_of(member), cluster.followers()
+    grant(client, 1, 2, 3)
+    good(client.call(method, name=b"n", lease=1))
+    member.ask("Auth.UserAdd", name="root", password="p")
+    member.ask("Auth.UserGrantRole", user="root", role="root")
+    member.ask("Auth.AuthEnable")
+    root, waiting = [("token", member.ask("Auth.Authenticate", name="root", password="p").token)], []
+    for lease in (2, 3):
+        waiting.append(Waiting(client, method, root, name=b"n", lease=lease))
+        reaches(member, "mvcc_watcher_total", len(waiting))
+    with paused(followers):
+        unlock = Waiting(client, "Lock.Unlock", root, key=b"n/1")
+        for count, call in enumerate(waiting, start=1):
+            reaches(member, "proposals_pending", count)
+            call.cancel()
+        reaches(member, "proposals_pending", 3)
+    good(unlock.answer())
+    reaches(member, "proposals_pending", 0)
+    assert [pair.key for pair in Waiting(client, "KV.Range", root, key=b"n/", range_end=b"n0").answer().kvs] == [b"n/2"]
 
 
 @pytest.mark.ours_only

@@ -8,6 +8,7 @@ import SwiftProtobuf
 /// They end with the client's call, as in etcd. One that lingered would clean up late, when a retry may have won with the same key.
 struct CoordinationCalls: Sendable {
     let caller: MethodCaller
+    var isUnderAuth = false
 
     func txn(_ request: Etcdserverpb_TxnRequest) async throws -> Etcdserverpb_TxnResponse {
         try await call(.txn, request)
@@ -17,11 +18,13 @@ struct CoordinationCalls: Sendable {
         try await call(.range, request)
     }
 
-    /// Removes the key of `condition` if that holds, also when the client has gone.
-    func delete(if condition: Etcdserverpb_Compare) async throws -> Etcdserverpb_ResponseHeader {
+    /// Carries out `removal` if `condition` holds, also when the client has gone.
+    func clean(_ removal: Etcdserverpb_RequestOp, if condition: Etcdserverpb_Compare) async throws
+        -> Etcdserverpb_ResponseHeader
+    {
         var request = Etcdserverpb_TxnRequest()
         request.compare = [condition]
-        request.success = [.delete(condition.key)]
+        request.success = [removal]
         return try await Task { [request] in try await txn(request).header }.value
     }
 

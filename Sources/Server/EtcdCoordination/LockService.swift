@@ -26,18 +26,17 @@ package struct LockService: Sendable {
     ) async throws -> V3lockpb_LockResponse {
         let line = WaitingLine(of: request.name, calls: calls)
         let lease = try await calls.session(request.lease)
-        let place = try await line.enter(lease: lease, value: Data())
-        var response = V3lockpb_LockResponse()
-        (response.key, response.header) = (place.key, place.header)
-        guard !place.isFirst else { return response }
-        do {
-            guard let header = try await line.win(place) else { throw Status(.unknown, "mutex: session is expired") }
-            response.header = header
-            return response
-        } catch {
-            await line.leave(place)
-            throw error
+        let response = try await line.take(lease: lease, value: Data()) { place -> V3lockpb_LockResponse? in
+            do {
+                guard let header = try await line.win(place) else { return nil }
+                return .with { ($0.key, $0.header) = (place.key, header) }
+            } catch {
+                await line.leave(place)
+                throw error
+            }
         }
+        guard let response else { throw Status(.unknown, "mutex: session is expired") }
+        return response
     }
 
     private static func unlock(

@@ -6,14 +6,16 @@ import Synchronization
 /// Carries out calls that may wait for a long time, each in a task of its own, and limits how many there are at a time.
 package final class WaitingCalls: Sendable {
     /// Each waiting call has a task, a stream and a watch, some kilobytes together. This is one for each node of the largest clusters.
-    private static let usualLimit = 131_072
+    package static let usualLimit = 131_072
 
     private let limit: Int
     private let count = Atomic<Int>(0)
+    private let isAuthEnabled: @Sendable () -> Bool
 
-    package convenience init() { self.init(limit: Self.usualLimit) }
-
-    init(limit: Int) { self.limit = limit }
+    /// A proxy knows of auth only by its clients' tokens.
+    package init(limit: Int = usualLimit, isAuthEnabled: @escaping @Sendable () -> Bool = { false }) {
+        (self.limit, self.isAuthEnabled) = (limit, isAuthEnabled)
+    }
 
     /// Answers `call` with what `body` makes of its request. The task is cancelled with the call, but it counts until
     /// `body` has cleaned up.
@@ -33,7 +35,8 @@ package final class WaitingCalls: Sendable {
             guard enter() else { return call.fail(Self.tooMany) }
             call.releaseRequest()
         }
-        let calls = CoordinationCalls(caller: call.caller)
+        let hasToken = ["token", "authorization"].contains { call.metadata.first($0) != nil }
+        let calls = CoordinationCalls(caller: call.caller, isUnderAuth: hasToken || isAuthEnabled())
         let task = Task { [self] in
             defer { if waits { leave() } }
             do {

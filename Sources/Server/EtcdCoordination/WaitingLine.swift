@@ -6,8 +6,7 @@ import FoundationEssentials
 /// oldest key has the lock or the leadership. etcd's client libraries use the same keys, so that they and the services
 /// can wait in the same line.
 ///
-/// The calls of one session share its key, as one that has timed out and its retry do. Only the call that has written the key last
-/// may win with it or remove it, or a late removal would leave two holders.
+/// The calls of one session share its key, so one that has timed out may remove the key of its retry.
 ///
 /// This is what `LockService` and `ElectionService` are built on. The module uses only etcd's ordinary calls
 /// (`CoordinationCalls`) and keeps no state of its own between them.
@@ -32,59 +31,62 @@ struct WaitingLine: Sendable {
         return request
     }
 
-    /// Where a call stands in line.
+    /// Where a session stands in line.
     struct Place {
         var key: Data
-        /// The revisions at which the session got in line, and at which this call wrote the key.
         var created: Int64
-        var written: Int64
+        /// The key's value, if the session was in line already.
+        var found: Data?
         var isFirst: Bool
         var header: Etcdserverpb_ResponseHeader
     }
 
-    /// A session that is in line keeps its place, and this call takes its key over. The write depends on the last one, so that it
-    /// does nothing if it comes late, after that of a retry.
-    func enter(lease: Int64, value: Data) async throws -> Place {
-        let key = keys.key(of: lease)
-        // Only a guess, which saves a retry one commit.
-        var known = try? await calls.range(.with { ($0.key, $0.serializable) = (key, true) }).kvs.first
+    /// Gets in line, and returns what `wait` makes of that place. It returns nil if the key was lost. A retry then enters again.
+    func take<Response>(lease: Int64, value: Data, wait: (Place) async throws -> Response?) async throws -> Response? {
+        var place = try await enter(lease: lease, value: value)
         while true {
-            var entry = Etcdserverpb_TxnRequest()
-            entry.compare = [.isWritten(key, at: known?.modRevision ?? 0)]
-            entry.success = [.put(key, value, lease: lease), .range(first)]
-            entry.failure = [.get(key)]
-            let entered = try await calls.txn(entry)
-            guard entered.succeeded else {
-                known = entered.kvs(of: 0).first
-                continue
+            if let response = try await wait(place) { return response }
+            guard place.found != nil else { return nil }
+            do {
+                place = try await enter(lease: lease, value: value)
+            } catch let status as Status where status.message == EtcdError.leaseNotFound.message {
+                return nil
             }
-            var header = entered.header
-            let (created, written) = (known?.createRevision ?? header.revision, header.revision)
-            // etcd responds with the revision at which it has found the key.
-            if known != nil { header.revision -= 1 }
-            let isFirst = entered.kvs(of: 1).first?.createRevision == created
-            return Place(key: key, created: created, written: written, isFirst: isFirst, header: header)
         }
+    }
+
+    private func enter(lease: Int64, value: Data) async throws -> Place {
+        let key = keys.key(of: lease)
+        var entry = Etcdserverpb_TxnRequest()
+        entry.compare = [.isCreated(key, at: 0)]
+        entry.success = [.put(key, value, lease: lease), .range(first)]
+        entry.failure = [.get(key), .range(first)]
+        let entered = try await calls.txn(entry)
+        let found = entered.kvs(of: 0).first
+        let created = found?.createRevision ?? entered.header.revision
+        let isFirst = entered.kvs(of: 1).first?.createRevision == created
+        return Place(key: key, created: created, found: found?.value, isFirst: isFirst, header: entered.header)
     }
 
     /// Waits until `place` is the first. Returns the header of that moment, or nil if its key was lost.
     func win(_ place: Place) async throws -> Etcdserverpb_ResponseHeader? {
+        guard !place.isFirst else { return place.header }
         try await waitForTurn(before: place.created)
         let own = try await calls.range(.with { $0.key = place.key })
         try Task.checkCancellation()
-        guard let pair = own.kvs.first else { return nil }
-        if pair.modRevision == place.written { return own.header }
-        var takeover = Etcdserverpb_TxnRequest()
-        takeover.compare = [.isCreated(place.key, at: place.created)]
-        takeover.success = [
-            .with { $0.requestPut = .with { ($0.key, $0.ignoreValue, $0.ignoreLease) = (place.key, true, true) } }
-        ]
-        return try await calls.txn(takeover).succeeded ? own.header : nil
+        return own.kvs.first?.createRevision == place.created ? own.header : nil
     }
 
-    /// A session that no longer waits must not block later ones.
+    /// A session that no longer waits must not block later ones. Under auth etcd removes nothing, so that a retry which has won is
+    /// safe there. It is here too, since the key then stays if it is the first.
     func leave(_ place: Place) async {
-        _ = try? await calls.delete(if: .isWritten(place.key, at: place.written))
+        var isFirst = Etcdserverpb_Compare.isCreated(keys.prefix, at: place.created - 1)
+        (isFirst.rangeEnd, isFirst.result) = (keys.end, .greater)
+        let unlessFirst = Etcdserverpb_RequestOp.with {
+            $0.requestTxn = .with { ($0.compare, $0.failure) = ([isFirst], [.delete(place.key)]) }
+        }
+        _ = try? await calls.clean(
+            calls.isUnderAuth ? unlessFirst : .delete(place.key), if: .isCreated(place.key, at: place.created))
     }
 
     /// Returns when all keys that were created before `revision` are gone. Each session watches only the key before its
@@ -144,11 +146,6 @@ extension Etcdserverpb_Compare {
         compare.key = key
         compare.createRevision = revision
         return compare
-    }
-
-    /// Whether `key` was last written at `revision`.
-    static func isWritten(_ key: Data, at revision: Int64) -> Etcdserverpb_Compare {
-        .with { ($0.result, $0.target, $0.key, $0.modRevision) = (.equal, .mod, key, revision) }
     }
 }
 
