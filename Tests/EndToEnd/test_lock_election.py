@@ -546,38 +546,27 @@ def test_no_call_wins_without_its_key(member_with, client_of, method, ends):
         waiting.pop(ends).cancel()
     standing(client, b"n/", 1)
     good(client.call("Lease.LeaseRevoke", ID=1))
-    if ends == "first":
-        good(waiting["retry"].answer())
-        assert keys(client, b"n/") == [b"n/2"]
-    else:
-        for call in waiting.values():
-            assert call.answer() == (EXPIRED if method == "Lock.Lock" else Failure("UNKNOWN", "election: not leader"))
+    for call in waiting.values():
+        assert call.answer() == (EXPIRED if method == "Lock.Lock" else Failure("UNKNOWN", "election: not leader"))
 
 
-@pytest.mark.ours_only
 @pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
-def test_under_auth_a_cancelled_call_leaves_the_line_unless_it_is_the_first(cluster_with, client_of, method):
-    cluster = cluster_with(OURS, OURS, OURS, election_timeout=5000)
-    member = cluster.leader()
-    client, followers = client_of(member), cluster.followers()
-    grant(client, 1, 2, 3)
-    good(client.call(method, name=b"n", lease=1))
-    member.ask("Auth.UserAdd", name="root", password="p")
-    member.ask("Auth.UserGrantRole", user="root", role="root")
-    member.ask("Auth.AuthEnable")
-    root, waiting = [("token", member.ask("Auth.Authenticate", name="root", password="p").token)], []
-    for lease in (2, 3):
-        waiting.append(Waiting(client, method, root, name=b"n", lease=lease))
-        reaches(member, "mvcc_watcher_total", len(waiting))
-    with paused(followers):
-        unlock = Waiting(client, "Lock.Unlock", root, key=b"n/1")
-        for count, call in enumerate(waiting, start=1):
-            reaches(member, "proposals_pending", count)
-            call.cancel()
-        reaches(member, "proposals_pending", 3)
-    good(unlock.answer())
-    reaches(member, "proposals_pending", 0)
-    assert [pair.key for pair in Waiting(client, "KV.Range", root, key=b"n/", range_end=b"n0").answer().kvs] == [b"n/2"]
+def test_under_auth_a_cancelled_call_keeps_its_place(pair, client_of, method):
+    for member in (pair.genuine, pair.ours):
+        client = client_of(member)
+        grant(client, 1, 2)
+        good(client.call(method, name=b"n", lease=1))
+        good(client.call("Auth.UserAdd", name="root", password="p"))
+        good(client.call("Auth.UserGrantRole", user="root", role="root"))
+        good(client.call("Auth.AuthEnable"))
+        root = [("token", client.call("Auth.Authenticate", name="root", password="p").token)]
+        first = Waiting(client, method, root, name=b"n", lease=2)
+        reaches(member, "mvcc_watcher_total", 1)
+        first.cancel()
+        reaches(member, "mvcc_watcher_total", 0)
+        good(Waiting(client, "Lock.Unlock", root, key=b"n/1").answer())
+        good(Waiting(client, method, root, name=b"n", lease=2).answer())
+        assert Waiting(client, "KV.Range", root, key=b"n/2").answer().kvs[0].create_revision == 3
 
 
 @pytest.mark.ours_only

@@ -36,27 +36,27 @@ package struct ElectionService: Sendable {
         _ request: V3electionpb_CampaignRequest, _ calls: CoordinationCalls
     ) async throws -> V3electionpb_CampaignResponse {
         let line = WaitingLine(of: request.name, calls: calls)
-        let lease = try await calls.session(request.lease)
-        let response = try await line.take(lease: lease, value: request.value) {
-            place -> V3electionpb_CampaignResponse? in
-            let leader = V3electionpb_LeaderKey.with {
-                ($0.name, $0.lease, $0.key, $0.rev) = (request.name, lease, place.key, place.created)
-            }
-            do {
-                if let found = place.found, found != request.value {
-                    _ = try await announce(request.value, leader, calls)
-                }
-                guard try await line.win(place) != nil else { return nil }
-                return .with { ($0.header, $0.leader) = (place.header, leader) }
-            } catch let status as Status where status == notLeader {
-                return nil
-            } catch {
-                // As in etcd, a candidate that an error of the cluster has stopped stays in line, and may come back.
-                if Task.isCancelled { await line.leave(place) }
-                throw error
-            }
+        var leader = V3electionpb_LeaderKey()
+        leader.name = request.name
+        leader.lease = try await calls.session(request.lease)
+        leader.key = line.keys.key(of: leader.lease)
+        var entry = Etcdserverpb_TxnRequest()
+        entry.compare = [.isCreated(leader.key, at: 0)]
+        entry.success = [.put(leader.key, request.value, lease: leader.lease)]
+        entry.failure = [.get(leader.key)]
+        let entered = try await calls.txn(entry)
+        let own = entered.kvs(of: 0).first
+        leader.rev = own?.createRevision ?? entered.header.revision
+        // As in etcd, a candidate that an error of the cluster has stopped stays in line, and may come back.
+        try await withTaskCancellationHandler {
+            if let own, own.value != request.value { _ = try await announce(request.value, leader, calls) }
+            guard try await line.waitForTurn(of: leader.key, created: leader.rev) != nil else { throw notLeader }
+        } onCancel: { [leader] in
+            calls.giveUp(leader.key, created: leader.rev)
         }
-        guard let response else { throw notLeader }
+        var response = V3electionpb_CampaignResponse()
+        response.header = entered.header
+        response.leader = leader
         return response
     }
 
@@ -88,8 +88,7 @@ package struct ElectionService: Sendable {
         guard request.hasLeader else { throw missingLeader }
         var response = V3electionpb_ResignResponse()
         // It is no error if the leadership was already lost.
-        response.header = try await calls.clean(
-            .delete(request.leader.key), if: .isCreated(request.leader.key, at: request.leader.rev))
+        response.header = try await calls.leave(request.leader.key, created: request.leader.rev)
         return response
     }
 

@@ -26,16 +26,31 @@ package struct LockService: Sendable {
     ) async throws -> V3lockpb_LockResponse {
         let line = WaitingLine(of: request.name, calls: calls)
         let lease = try await calls.session(request.lease)
-        let response = try await line.take(lease: lease, value: Data()) { place -> V3lockpb_LockResponse? in
+        var response = V3lockpb_LockResponse()
+        response.key = line.keys.key(of: lease)
+        var entry = Etcdserverpb_TxnRequest()
+        entry.compare = [.isCreated(response.key, at: 0)]
+        entry.success = [.put(response.key, Data(), lease: lease), .range(line.first)]
+        // The session is already in line, or has the lock.
+        entry.failure = [.get(response.key), .range(line.first)]
+        let entered = try await calls.txn(entry)
+        var created = entered.header.revision
+        if !entered.succeeded, let own = entered.kvs(of: 0).first { created = own.createRevision }
+        response.header = entered.header
+        guard let owner = entered.kvs(of: 1).first, owner.createRevision != created else { return response }
+        let header = try await withTaskCancellationHandler {
             do {
-                guard let header = try await line.win(place) else { return nil }
-                return .with { ($0.key, $0.header) = (place.key, header) }
+                return try await line.waitForTurn(of: response.key, created: created)
             } catch {
-                await line.leave(place)
+                // Before the client hears of it, since it may retry on another member.
+                if !Task.isCancelled, !calls.isUnderAuth { _ = try? await calls.leave(response.key, created: created) }
                 throw error
             }
+        } onCancel: { [key = response.key, created] in
+            calls.giveUp(key, created: created)
         }
-        guard let response else { throw Status(.unknown, "mutex: session is expired") }
+        guard let header else { throw Status(.unknown, "mutex: session is expired") }
+        response.header = header
         return response
     }
 

@@ -10,15 +10,14 @@ package final class WaitingCalls: Sendable {
 
     private let limit: Int
     private let count = Atomic<Int>(0)
-    private let isAuthEnabled: @Sendable () -> Bool
+    private let isUnderAuth: @Sendable (Metadata) -> Bool
 
-    /// A proxy knows of auth only by its clients' tokens.
-    package init(limit: Int = usualLimit, isAuthEnabled: @escaping @Sendable () -> Bool = { false }) {
-        (self.limit, self.isAuthEnabled) = (limit, isAuthEnabled)
+    package init(limit: Int = usualLimit, isUnderAuth: @escaping @Sendable (Metadata) -> Bool = { _ in false }) {
+        (self.limit, self.isUnderAuth) = (limit, isUnderAuth)
     }
 
     /// Answers `call` with what `body` makes of its request. The task is cancelled with the call, but it counts until
-    /// `body` has cleaned up.
+    /// `body` has ended.
     /// - Parameter waits: whether it waits for other clients. If not, it takes no place here, so that holders can
     ///   always let go; it counts as a request like any other.
     func run<Request: SwiftProtobuf.Message & Sendable, Response: SwiftProtobuf.Message>(
@@ -35,8 +34,7 @@ package final class WaitingCalls: Sendable {
             guard enter() else { return call.fail(Self.tooMany) }
             call.releaseRequest()
         }
-        let hasToken = ["token", "authorization"].contains { call.metadata.first($0) != nil }
-        let calls = CoordinationCalls(caller: call.caller, isUnderAuth: hasToken || isAuthEnabled())
+        let calls = CoordinationCalls(caller: call.caller, isUnderAuth: isUnderAuth(call.metadata))
         let task = Task { [self] in
             defer { if waits { leave() } }
             do {

@@ -6,8 +6,6 @@ import FoundationEssentials
 /// oldest key has the lock or the leadership. etcd's client libraries use the same keys, so that they and the services
 /// can wait in the same line.
 ///
-/// The calls of one session share its key, so one that has timed out may remove the key of its retry.
-///
 /// This is what `LockService` and `ElectionService` are built on. The module uses only etcd's ordinary calls
 /// (`CoordinationCalls`) and keeps no state of its own between them.
 struct WaitingLine: Sendable {
@@ -31,67 +29,10 @@ struct WaitingLine: Sendable {
         return request
     }
 
-    /// Where a session stands in line.
-    struct Place {
-        var key: Data
-        var created: Int64
-        /// The key's value, if the session was in line already.
-        var found: Data?
-        var isFirst: Bool
-        var header: Etcdserverpb_ResponseHeader
-    }
-
-    /// Gets in line, and returns what `wait` makes of that place. It returns nil if the key was lost. A retry then enters again.
-    func take<Response>(lease: Int64, value: Data, wait: (Place) async throws -> Response?) async throws -> Response? {
-        var place = try await enter(lease: lease, value: value)
-        while true {
-            if let response = try await wait(place) { return response }
-            guard place.found != nil else { return nil }
-            do {
-                place = try await enter(lease: lease, value: value)
-            } catch let status as Status where status.message == EtcdError.leaseNotFound.message {
-                return nil
-            }
-        }
-    }
-
-    private func enter(lease: Int64, value: Data) async throws -> Place {
-        let key = keys.key(of: lease)
-        var entry = Etcdserverpb_TxnRequest()
-        entry.compare = [.isCreated(key, at: 0)]
-        entry.success = [.put(key, value, lease: lease), .range(first)]
-        entry.failure = [.get(key), .range(first)]
-        let entered = try await calls.txn(entry)
-        let found = entered.kvs(of: 0).first
-        let created = found?.createRevision ?? entered.header.revision
-        let isFirst = entered.kvs(of: 1).first?.createRevision == created
-        return Place(key: key, created: created, found: found?.value, isFirst: isFirst, header: entered.header)
-    }
-
-    /// Waits until `place` is the first. Returns the header of that moment, or nil if its key was lost.
-    func win(_ place: Place) async throws -> Etcdserverpb_ResponseHeader? {
-        guard !place.isFirst else { return place.header }
-        try await waitForTurn(before: place.created)
-        let own = try await calls.range(.with { $0.key = place.key })
-        try Task.checkCancellation()
-        return own.kvs.first?.createRevision == place.created ? own.header : nil
-    }
-
-    /// A session that no longer waits must not block later ones. Under auth etcd removes nothing, so that a retry which has won is
-    /// safe there. It is here too, since the key then stays if it is the first.
-    func leave(_ place: Place) async {
-        var isFirst = Etcdserverpb_Compare.isCreated(keys.prefix, at: place.created - 1)
-        (isFirst.rangeEnd, isFirst.result) = (keys.end, .greater)
-        let unlessFirst = Etcdserverpb_RequestOp.with {
-            $0.requestTxn = .with { ($0.compare, $0.failure) = ([isFirst], [.delete(place.key)]) }
-        }
-        _ = try? await calls.clean(
-            calls.isUnderAuth ? unlessFirst : .delete(place.key), if: .isCreated(place.key, at: place.created))
-    }
-
     /// Returns when all keys that were created before `revision` are gone. Each session watches only the key before its
     /// own, so that a deletion wakes one session and not all.
-    private func waitForTurn(before revision: Int64) async throws {
+    /// - Returns: the header of that moment; nil if `key` is no longer the one that was created at `revision`.
+    func waitForTurn(of key: Data, created revision: Int64) async throws -> Etcdserverpb_ResponseHeader? {
         var request = Etcdserverpb_RangeRequest()
         request.key = keys.prefix
         request.rangeEnd = keys.end
@@ -100,9 +41,11 @@ struct WaitingLine: Sendable {
         request.limit = 1
         request.maxCreateRevision = revision - 1
         while true {
+            let response = try await calls.txn(.with { $0.success = [.range(request), .get(key)] })
             try Task.checkCancellation()
-            let response = try await calls.range(request)
-            guard let before = response.kvs.first else { return }
+            guard let before = response.kvs(of: 0).first else {
+                return response.kvs(of: 1).first?.createRevision == revision ? response.header : nil
+            }
             try await waitForDeletion(of: before.key, from: response.header.revision)
         }
     }

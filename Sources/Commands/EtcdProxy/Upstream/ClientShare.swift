@@ -17,7 +17,7 @@ final class ClientShare {
     private(set) lazy var coordination = Self.coordinationMethods()
 
     static func coordinationMethods() -> [String: Method] {
-        let waiting = WaitingCalls()
+        let waiting = WaitingCalls { $0.first("token") != nil || $0.first("authorization") != nil }
         return LockService(waiting: waiting).methods.merging(ElectionService(waiting: waiting).methods) { lock, _ in
             lock
         }
