@@ -471,7 +471,7 @@ let commandsTargets = group(
             [
                 "EtcdAPI", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination", "EtcdGoText",
                 "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
-                "EtcdResolver", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", "EtcdProfiling", log,
+                "EtcdResolver", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", "EtcdProfiling", log, protobuf,
             ] + nio),
         library(
             "EtcdServices",

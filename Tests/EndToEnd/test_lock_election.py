@@ -1,7 +1,6 @@
 """Locks and elections as services: the same answers as etcd's, the same line for them and for etcd's own clients."""
 
 import contextlib
-import os
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +14,7 @@ from harness import metrics
 from harness.api import Calls, Client, Failure, api
 from harness.cluster import GO, OURS
 from harness.etcdctl import Session
-from harness.waiting import wait_until
+from harness.waiting import halt, wait_until
 
 EXPIRED = Failure("UNKNOWN", "mutex: session is expired")
 
@@ -497,9 +496,7 @@ def test_a_line_over_all_members(cluster_with, kinds):
 @contextlib.contextmanager
 def paused(members):
     for member in members:
-        member.process.send_signal(signal.SIGSTOP)
-        # Its other threads run on until one has taken the signal.
-        os.waitid(os.P_PID, member.process.pid, os.WSTOPPED)
+        halt(member.process.pid)
     try:
         yield
     finally:
@@ -587,3 +584,20 @@ def test_waiters_that_require_a_leader_outlast_its_loss(cluster_with, client_of)
     cluster.leader().ask("Lease.LeaseRevoke", ID=1)
     for waiter in waiters:
         good(waiter.answer())
+
+
+@pytest.mark.ours_only
+@pytest.mark.parametrize("method", ["Lock.Lock", "Election.Campaign"])
+def test_waiters_leave_the_line_with_their_call_or_their_proxy(member_with, proxy_to, client_of, method):
+    member = member_with().start()
+    proxy = proxy_to("grpc-proxy", [member.endpoint], "--namespace=p/")
+    direct, client = client_of(member), client_of(proxy)
+    grant(client, 1, 2, 3)
+    won = good(client.call(method, name=b"n", lease=1))
+    assert won.key == b"n/1" if method == "Lock.Lock" else (won.leader.name, won.leader.key) == (b"n", b"n/1")
+    waiters = [Waiting(client, method, name=b"n", lease=lease) for lease in (2, 3)]
+    reaches(member, "mvcc_watcher_total", 2)
+    waiters[0].cancel()
+    standing(direct, b"p/n/", 2)
+    proxy.kill()
+    standing(direct, b"p/n/", 1)

@@ -10,9 +10,9 @@ package final class WaitingCalls: Sendable {
 
     private let limit: Int
     private let count = Atomic<Int>(0)
-    private let isUnderAuth: @Sendable (Metadata) -> Bool
+    private let isUnderAuth: @Sendable () -> Bool
 
-    package init(limit: Int = usualLimit, isUnderAuth: @escaping @Sendable (Metadata) -> Bool = { _ in false }) {
+    package init(limit: Int = usualLimit, isUnderAuth: @escaping @Sendable () -> Bool = { false }) {
         (self.limit, self.isUnderAuth) = (limit, isUnderAuth)
     }
 
@@ -34,7 +34,7 @@ package final class WaitingCalls: Sendable {
             guard enter() else { return call.fail(Self.tooMany) }
             call.releaseRequest()
         }
-        let calls = CoordinationCalls(caller: call.caller, isUnderAuth: isUnderAuth(call.metadata))
+        let calls = CoordinationCalls(caller: call.caller, isUnderAuth: isUnderAuth())
         let task = Task { [self] in
             defer { if waits { leave() } }
             do {

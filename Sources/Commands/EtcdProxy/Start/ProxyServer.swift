@@ -40,6 +40,7 @@ final class ProxyServer: Sendable {
         let tables: [[String: Method]] = [
             keyspace.map { NamespaceCalls(calls, $0).methods } ?? [:],
             KeyValueCalls(calls, keyspace, leased, metrics, isOrdered: settings.isOrdered).methods,
+            LockCalls(calls, keyspace).methods,
             upstream.shares.coordinationMethods,
             ClusterCalls(calls, registration, isHidden: !settings.advertised.isEmpty).methods,
             lanes.methods,

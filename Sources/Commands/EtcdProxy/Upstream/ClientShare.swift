@@ -13,11 +13,13 @@ final class ClientShare {
     var watchBytes = Allowance(limit: 256 << 20)
     /// The number of its pending renewals.
     var renewals = 0
-    /// The lock and election services, which limit their waiting calls.
+    /// Its calls of `Lock` and `Campaign`.
+    var waiters = Allowance(limit: WaitingCalls.usualLimit)
+    /// The rest of the lock and election services, which limit their observers.
     private(set) lazy var coordination = Self.coordinationMethods()
 
     static func coordinationMethods() -> [String: Method] {
-        let waiting = WaitingCalls { $0.first("token") != nil || $0.first("authorization") != nil }
+        let waiting = WaitingCalls()
         return LockService(waiting: waiting).methods.merging(ElectionService(waiting: waiting).methods) { lock, _ in
             lock
         }
@@ -48,7 +50,7 @@ final class ClientShares: @unchecked Sendable {
     func connected(_ peer: String) { shares[peer] = ClientShare() }
     func disconnected(_ peer: String) { shares[peer] = nil }
 
-    /// Calls may outlive their connection: a pending lock request is cleaned up afterwards.
+    /// Calls may outlive their connection: an `Unlock` is carried out all the same.
     subscript(peer: String) -> ClientShare { shares[peer] ?? ClientShare() }
 
     /// The lock and election methods. They call the proxy's other methods, so the namespace applies to them too.

@@ -54,7 +54,7 @@ struct Services {
             batchers: needs.batchers, member: needs.member, status: needs.status,
             hashes: needs.hashes, quota: needs.configuration.quotaBackendBytes, requestLimit: requestLimit,
             metrics: needs.observation.metrics, notice: notice)
-        let waiting = WaitingCalls { [authority = needs.batchers.authority] _ in authority.isEnabled }
+        let waiting = WaitingCalls { [authority = needs.batchers.authority] in authority.isEnabled }
         let sampler = ActivitySampler(authority: needs.batchers.authority)
         let inspection = InspectionService(
             batchers: needs.batchers, large: needs.large, sampler: sampler, backup: needs.backup)
