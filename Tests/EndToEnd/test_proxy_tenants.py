@@ -1,5 +1,6 @@
 """No client of `etcd grpc-proxy` can fail another's calls, hold them up, or see keys that are not for it."""
 
+import signal
 import socket
 import subprocess
 
@@ -11,7 +12,7 @@ from harness.api import Client, Failure, WatchStream, api, in_parallel
 from harness.auth import User, UserCalls, set_up
 from harness.cluster import OURS
 from harness.ports import free_port
-from harness.waiting import wait_until
+from harness.waiting import halt, wait_until
 
 DENIED = Failure("PERMISSION_DENIED", "etcdserver: permission denied")
 INVALID_TOKEN = Failure("UNAUTHENTICATED", "etcdserver: invalid auth token")
@@ -74,13 +75,26 @@ def test_calls_that_a_member_does_not_answer_hold_up_nobody_else(cluster_with, p
     hog = Client(proxy.endpoint)
     request = api().messages.RangeRequest(key=b"k")
     waiting = [hog.method("KV.Range").future(request, metadata=[("token", "abc.999999999")]) for _ in range(700)]
-    wait_until(lambda: started(member, "Range") - before >= 512, "the calls to reach the member", 20)
+    wait_until(lambda: started(member, "Range") - before >= 700, "the calls to reach the member", 20)
     assert calls.quiet("root", "KV.Put", key=b"k").header.revision > 0
-    assert not any(call.done() for call in waiting) and started(member, "Range") - before == 512
+    assert not any(call.done() for call in waiting)
     for call in waiting:
         call.cancel()
     assert hog.call("Auth.Authenticate", name="root", password="root").token
     hog.close()
+
+
+@pytest.mark.parametrize(("calls", "size"), [(2_000, 1), (600, 500_000)])
+def test_load_waits_for_a_paused_member(member, proxy, calls, size):
+    client = Client(proxy.endpoint)
+    first = client.call("KV.Put", key=b"k").header.revision
+    halt(member.process.pid)
+    request = api().messages.PutRequest(key=b"k", value=bytes(size))
+    puts = [client.method("KV.Put").future(request, timeout=120) for _ in range(calls)]
+    # The pause is the input.
+    assert isinstance(client.call("KV.Range", key=b"other", timeout=6), Failure)
+    member.process.send_signal(signal.SIGCONT)
+    assert max(put.result().header.revision for put in puts) == first + calls
 
 
 def test_creations_are_answered_in_order_and_a_refusal_is_for_one_alone(member, proxy):

@@ -42,27 +42,6 @@ import Testing
         #expect(slots.take() == 0)
     }
 
-    @Test func callsBeyondTheLimitWaitInOrder() {
-        var queue = CallQueue<Int>()
-        let limit = CallQueue<Int>.callLimit
-        let verdicts = (0..<limit + 2).map { queue.add($0, size: 1) }
-        #expect(verdicts == Array(repeating: .begin, count: limit) + [.wait, .wait])
-        #expect(queue.next() == nil)
-        for _ in 0..<3 { queue.ended(size: 1) }
-        // There is room, but others came first.
-        #expect(queue.add(-1, size: 1) == .wait)
-        #expect((0..<4).map { _ in queue.next() } == [limit, limit + 1, -1, nil])
-    }
-
-    @Test func tooManyBytesAreRefusedUntilACallHasEnded() {
-        var queue = CallQueue<Int>()
-        let limit = CallQueue<Int>.byteLimit
-        #expect(queue.add(0, size: limit) == .begin)
-        #expect(queue.add(1, size: 1) == .refuse)
-        queue.ended(size: limit)
-        #expect(queue.add(1, size: 1) == .begin)
-    }
-
     @Test func whoAsksMeanwhileSharesTheNextQuestion() {
         var open: [(Int) -> Void] = []
         var heard: [Int] = []

@@ -7,7 +7,7 @@ internal import NIOPosix
 package final class Forwarder: @unchecked Sendable {
     /// The attempts for a read before the caller gets the error. The caller will retry too.
     private static let attempts = 5
-    /// How long a call waits for a reachable member. A restarted one is back by then.
+    /// How long a call waits if no member could be connected to. One that is only slow to accept gets more time.
     private static let waitTimeout = TimeAmount.seconds(3)
     private static let checkInterval = TimeAmount.milliseconds(500)
 
@@ -21,6 +21,7 @@ package final class Forwarder: @unchecked Sendable {
         eventLoop.scheduleRepeatedTask(initialDelay: Self.checkInterval, delay: Self.checkInterval) {
             [weak owner] task in
             guard let owner else { return task.cancel() }
+            guard owner.engine.haveAllLinksFailed else { return }
             owner.engine.calls.expireWaiting(since: .now() - Self.waitTimeout)
         }
     }

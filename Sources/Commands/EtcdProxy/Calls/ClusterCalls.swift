@@ -30,7 +30,7 @@ final class ClusterCalls: @unchecked Sendable {
     private func askLeader(_ method: EtcdMethod, _ call: UnaryCall, _ message: [UInt8], triesLeft: Int) {
         let upstream = calls.upstream
         let asked = upstream.call(
-            method, message, as: Caller(call.metadata), for: upstream.shares[call.peer], isRepeatable: false,
+            method, message, as: Caller(call.metadata), isRepeatable: false,
             deadline: call.deadline
         ) { [self] result in
             switch result {

@@ -60,17 +60,12 @@ final class LockCalls: @unchecked Sendable {
         _ method: EtcdMethod, _ request: [UInt8], for call: UnaryCall, answer: @escaping ([UInt8]) throws -> [UInt8]
     ) throws {
         if let refusal = calls.refusal(ofSending: request) { throw refusal }
-        let (share, slot) = (calls.upstream.shares[call.peer], try calls.upstream.slot(for: nil))
-        guard share.waiters.take(1) else {
-            slot.release()
-            throw Status.tooManyRequests
-        }
+        let slot = try calls.upstream.slot(for: calls.upstream.shares[call.peer])
         call.releaseRequest()
         let forwarded = slot.forwarder.call(
             method, request, fields: Caller(call.metadata).fields, isRepeatable: false, deadline: call.deadline
         ) { result in
             slot.release()
-            share.waiters.giveBack(1)
             do { call.respond(try answer(result.get())) } catch { call.fail(Status(error)) }
         }
         slot.forwarder.flush()

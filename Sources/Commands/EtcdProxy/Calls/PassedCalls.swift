@@ -50,7 +50,7 @@ final class PassedCalls: @unchecked Sendable {
     ) {
         if let refusal = refusal(ofSending: message) { return call.fail(refusal) }
         let forwarded = upstream.call(
-            method, message, as: caller, for: upstream.shares[call.peer],
+            method, message, as: caller,
             isRepeatable: Self.repeatable.contains(method), deadline: call.deadline
         ) { [limits] result in
             do {
@@ -78,7 +78,7 @@ final class PassedCalls: @unchecked Sendable {
 /// A forwarded server-streaming call.
 final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
     /// How many streams it counts as against the client's limit: it buffers several megabytes for a slow reader.
-    private static let cost = 8
+    private static let cost = 1_024
 
     private let method: EtcdMethod
     private let call: StreamCall

@@ -24,6 +24,8 @@ final class ProxyServer: Sendable {
         client.eventLoop = group.next()
         // Deadlines come from the clients.
         client.timeout = nil
+        // Connections are opened just when members are slow, so a new one is as patient as an old one.
+        client.connectTimeout = max(client.connectTimeout, client.keepaliveTimeout)
         let upstream = try Upstream(client, logger)
         self.upstream = upstream
         let metrics = ProxyMetrics(Registry())

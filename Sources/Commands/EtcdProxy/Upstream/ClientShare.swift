@@ -3,18 +3,13 @@ import EtcdRPC
 
 /// One client connection's quotas of the shared resources. Reaching them affects no other client.
 final class ClientShare {
-    var calls = CallQueue<UpstreamCall>()
-    /// Whether its queue is already scheduled to be drained.
-    var isDue = false
-    /// Upstream streams that are not shared by all clients. A program has one or two, a load balancer those of many
-    /// programs.
-    var streams = Allowance(limit: 1_024)
+    /// Upstream streams that are not shared by all clients, and calls that wait for locks and elections. A load balancer may bring
+    /// one for each node of the largest clusters.
+    var streams = Allowance(limit: WaitingCalls.usualLimit)
     /// The memory for its watches: enough for half a million with typical keys.
     var watchBytes = Allowance(limit: 256 << 20)
     /// The number of its pending renewals.
     var renewals = 0
-    /// Its calls of `Lock` and `Campaign`.
-    var waiters = Allowance(limit: WaitingCalls.usualLimit)
     /// The rest of the lock and election services, which limit their observers.
     private(set) lazy var coordination = Self.coordinationMethods()
 

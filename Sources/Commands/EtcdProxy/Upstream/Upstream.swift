@@ -59,52 +59,28 @@ final class Upstream: @unchecked Sendable {
 
     // MARK: Calls
 
-    /// Makes a unary call through the queue of `share`. If that is full, the call fails at once.
+    /// Makes a unary call at once. Load has waited before, for the server's memory for requests.
     @discardableResult
     func call(
-        _ method: EtcdMethod, _ request: [UInt8], as caller: Caller, for share: ClientShare, isRepeatable: Bool,
+        _ method: EtcdMethod, _ request: [UInt8], as caller: Caller, isRepeatable: Bool,
         deadline: NIODeadline? = nil, _ completion: @escaping (Result<[UInt8], any Error>) -> Void
     ) -> UpstreamCall {
-        let call = UpstreamCall(method, request, caller, isRepeatable: isRepeatable, deadline: deadline, completion)
-        switch share.calls.add(call, size: request.count) {
-        case .begin: begin(call, share)
-        case .wait: break
-        case .refuse: call.end(.failure(Status.tooManyRequests))
-        }
-        return call
-    }
-
-    private func begin(_ call: UpstreamCall, _ share: ClientShare) {
-        guard call.completion != nil else { return ended(call, share) }
+        let call = UpstreamCall(completion)
         do {
             let slot = try calls.take()
             call.forwarded = slot.forwarder.call(
-                call.method, call.request, fields: call.caller.fields, isRepeatable: call.isRepeatable,
-                deadline: call.deadline
+                method, request, fields: caller.fields, isRepeatable: isRepeatable, deadline: deadline
             ) { [self] result in
                 var code = Status.Code.ok
                 if case .failure(let error) = result { code = Status(error).code }
                 calls.release(slot, wasReset: code == .cancelled || code == .deadlineExceeded)
                 if code == .unavailable || code == .deadlineExceeded { monitor.suspect() }
-                ended(call, share)
                 call.end(result)
             }
         } catch {
-            ended(call, share)
             call.end(.failure(error))
         }
-    }
-
-    private func ended(_ call: UpstreamCall, _ share: ClientShare) {
-        share.calls.ended(size: call.request.count)
-        guard share.calls.hasWaiting, !share.isDue else { return }
-        share.isDue = true
-        // Deferred, so that the calls are sent together, and not at all if their client is disconnecting.
-        eventLoop.assumeIsolated().execute { [self] in
-            while let next = share.calls.next() { begin(next, share) }
-            share.isDue = false
-            flush()
-        }
+        return call
     }
 
     // MARK: Long-lived streams
@@ -147,27 +123,12 @@ final class Upstream: @unchecked Sendable {
     }
 }
 
-/// A call that is queued or in flight.
+/// A call in flight.
 final class UpstreamCall {
-    fileprivate let method: EtcdMethod
-    fileprivate let request: [UInt8]
-    fileprivate let caller: Caller
-    fileprivate let isRepeatable: Bool
-    fileprivate let deadline: NIODeadline?
-    fileprivate var completion: ((Result<[UInt8], any Error>) -> Void)?
+    private var completion: ((Result<[UInt8], any Error>) -> Void)?
     fileprivate var forwarded: ForwardedCall?
 
-    fileprivate init(
-        _ method: EtcdMethod, _ request: [UInt8], _ caller: Caller, isRepeatable: Bool, deadline: NIODeadline?,
-        _ completion: @escaping (Result<[UInt8], any Error>) -> Void
-    ) {
-        self.method = method
-        self.request = request
-        self.caller = caller
-        self.isRepeatable = isRepeatable
-        self.deadline = deadline
-        self.completion = completion
-    }
+    fileprivate init(_ completion: @escaping (Result<[UInt8], any Error>) -> Void) { self.completion = completion }
 
     /// Cancels the call without running its completion.
     func cancel() {

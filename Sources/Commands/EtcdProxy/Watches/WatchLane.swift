@@ -93,11 +93,11 @@ final class WatchLane {
 
     /// Fetches the start revision for a watch from now on. With `isPast`, only checks that the watch is permitted.
     func askRevision(
-        for keys: WatchedKeys, isPast: Bool, _ share: ClientShare,
+        for keys: WatchedKeys, isPast: Bool,
         _ answer: @escaping (RevisionRequests.Answer) -> Void
     ) -> RevisionRequests.Request {
         let before = joined.present(of: keys) ?? 0
-        return revisions.ask(about: keyspace?.full(keys) ?? keys, isExact: !isPast, for: share) { [joined] result in
+        return revisions.ask(about: keyspace?.full(keys) ?? keys, isExact: !isPast) { [joined] result in
             guard !isPast, case .success(var header) = result else { return answer(result) }
             // Events that arrived during the request need not be replayed for this client. A revision below those
             // delivered earlier means that the store was replaced.

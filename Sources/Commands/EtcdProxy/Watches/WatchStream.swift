@@ -94,7 +94,7 @@ final class WatchStream: StreamHandler, WatchClient {
         guard hold(keys) else { return take { [unowned self] in refuse(Status.tooManyRequests.reason) } }
         let step = Step()
         steps.append(step)
-        step.lookup = lane.askRevision(for: keys, isPast: request.startRevision > 0, share) {
+        step.lookup = lane.askRevision(for: keys, isPast: request.startRevision > 0) {
             [weak self, weak step] result in
             guard let self, !isOver else { return }
             step?.act = { [unowned self] in answer(request, keys, result) }
@@ -229,7 +229,7 @@ final class WatchStream: StreamHandler, WatchClient {
         guard progress == nil else { return }
         let step = Step()
         progress = step
-        step.lookup = lane.askRevision(for: .least, isPast: true, share) { [weak self] result in
+        step.lookup = lane.askRevision(for: .least, isPast: true) { [weak self] result in
             self?.progress = nil
             // A watch created meanwhile may not have reached that revision.
             guard let self, watches.isEmpty, case .success(let header) = result else { return }
