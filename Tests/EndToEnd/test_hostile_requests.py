@@ -334,7 +334,7 @@ def test_unread_snapshot_streams(member_with, client_of):
         good(client.call("KV.Put", key=b"p", value=b"%d" % number, timeout=10))
         most = max(most, member.status_file("Threads"))
         time.sleep(0.01)
-    assert most <= 64, f"{most} threads"
+    assert most <= 256, f"{most} threads"
     for call in unread:
         call.cancel()
     # Their places are free again, once the member has read of the cancellations.

@@ -97,6 +97,25 @@ def test_load_waits_for_a_paused_member(member, proxy, calls, size):
     assert max(put.result().header.revision for put in puts) == first + calls
 
 
+def test_a_call_waits_for_a_member_that_is_down(member, proxy):
+    member.kill()
+    client = Client(proxy.endpoint)
+    assert isinstance(client.call("KV.Range", key=b"k", timeout=1), Failure)
+    put = client.method("KV.Put").future(api().messages.PutRequest(key=b"k"), timeout=120)
+    assert isinstance(client.call("KV.Range", key=b"k", timeout=4), Failure)
+    member.start()
+    assert put.result().header.revision > 1
+
+
+def test_a_watch_is_created_without_a_quorum(cluster_with, proxy_to):
+    member, *others = cluster_with(OURS, OURS, OURS).members
+    client = Client(proxy_to("grpc-proxy", [member.endpoint]).endpoint)
+    for other in others:
+        other.kill()
+    request = api().messages.WatchRequest(create_request={"key": b"k"})
+    assert next(client.method("Watch.Watch")(iter([request]), timeout=20)).created
+
+
 def test_creations_are_answered_in_order_and_a_refusal_is_for_one_alone(member, proxy):
     bystander = Client(proxy.endpoint).watch()
     bystander.created(key=b"k")

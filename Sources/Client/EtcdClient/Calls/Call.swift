@@ -21,8 +21,8 @@ final class Call: CallObserver, @unchecked Sendable {
     /// Its index in the engine's list, while it is there, and its arrival order.
     var slot: Int?
     var serial = 0
-    /// When it began waiting for a link or a token; nil if it is not waiting.
-    private(set) var waitingSince: NIODeadline?
+    /// Whether it waits for a link or a token.
+    private(set) var isWaiting = false
 
     private let path: String
     /// Its metadata besides the connection's.
@@ -83,10 +83,10 @@ final class Call: CallObserver, @unchecked Sendable {
         guard caller != nil, attempt == nil else { return }
         let now = engine.surroundings.now
         guard let carrier = engine.nextCarrier(needsToken: needsToken, avoiding: avoided) else {
-            waitingSince = waitingSince ?? now
+            isWaiting = true
             return
         }
-        waitingSince = nil
+        isWaiting = false
         let remote = RemoteCall(observer: self, carriesMetadata: needsToken)
         attempt = (remote, carrier, now)
         carrier.connection.open(remote, path: path, extra: fields)
@@ -215,7 +215,7 @@ final class Call: CallObserver, @unchecked Sendable {
     /// Delivers the result to the caller.
     private func end(_ result: Result<[UInt8], any Error>) {
         guard let caller = caller.take() else { return }
-        waitingSince = nil
+        isWaiting = false
         streaming = nil
         engine.calls.remove(self)
         switch caller {

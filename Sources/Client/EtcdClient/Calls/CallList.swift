@@ -37,8 +37,8 @@ final class CallList {
 
     /// Sends the waiting calls, and with `canMove` moves the stuck ones.
     func goOn(canMove: Bool) {
-        for call in each(where: { $0.waitingSince != nil || (canMove && $0.shouldMove) }) {
-            if call.waitingSince != nil { call.send() } else { call.move() }
+        for call in each(where: { $0.isWaiting || (canMove && $0.shouldMove) }) {
+            if call.isWaiting { call.send() } else { call.move() }
         }
     }
 
@@ -59,14 +59,9 @@ final class CallList {
         scheduleCheck(by: calls.lazy.filter(\.hasDeadline).map(\.deadline).min() ?? .distantFuture)
     }
 
-    /// Fails the calls that have waited for a link since `time`.
-    func expireWaiting(since time: NIODeadline) {
-        for call in each(where: { $0.waitingSince.map { $0 <= time } ?? false }) { call.expire() }
-    }
-
     /// Fails the calls that wait for a token.
     func refuseWaiting(_ error: any Error) {
-        for call in each(where: { $0.waitingSince != nil && $0.needsToken }) { call.fail(with: error) }
+        for call in each(where: { $0.isWaiting && $0.needsToken }) { call.fail(with: error) }
     }
 
     func close() {

@@ -171,8 +171,6 @@ final class Engine: @unchecked Sendable {
         return reasons.isEmpty ? login.failure?.message : reasons.sorted().joined(separator: "; ")
     }
 
-    var haveAllLinksFailed: Bool { balancer.links.allSatisfy { $0.failure != nil } }
-
     func add(_ stream: LastingStream) { streams.append(stream) }
     func remove(_ stream: LastingStream) { streams.removeAll { $0 === stream } }
 

@@ -7,9 +7,6 @@ internal import NIOPosix
 package final class Forwarder: @unchecked Sendable {
     /// The attempts for a read before the caller gets the error. The caller will retry too.
     private static let attempts = 5
-    /// How long a call waits if no member could be connected to. One that is only slow to accept gets more time.
-    private static let waitTimeout = TimeAmount.seconds(3)
-    private static let checkInterval = TimeAmount.milliseconds(500)
 
     private let owner: EngineOwner
     var engine: Engine { owner.engine }
@@ -18,12 +15,6 @@ package final class Forwarder: @unchecked Sendable {
     package init(_ etcd: Etcd) {
         owner = etcd.owner
         eventLoop = owner.engine.configuration.eventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
-        eventLoop.scheduleRepeatedTask(initialDelay: Self.checkInterval, delay: Self.checkInterval) {
-            [weak owner] task in
-            guard let owner else { return task.cancel() }
-            guard owner.engine.haveAllLinksFailed else { return }
-            owner.engine.calls.expireWaiting(since: .now() - Self.waitTimeout)
-        }
     }
 
     package let eventLoop: any EventLoop

@@ -52,7 +52,10 @@ final class RevisionRequests {
         let never = Compare(key: keys.key, target: .version, result: .equal, operand: .version(-1))
         var writer = WireWriter()
         TxnRequest(compare: [never], success: [.range(read)]).encode(into: &writer)
-        lookup.call = upstream.call(.txn, writer.bytes, as: caller, isRepeatable: true) { result in
+        // So that a member without a leader says so at once.
+        var asker = caller
+        asker.needsLeader = caller.needsLeader || isExact
+        lookup.call = upstream.call(.txn, writer.bytes, as: asker, isRepeatable: true) { result in
             // Without a quorum nothing is committed, so one member's revision will do.
             if isExact, case .failure(let error as EtcdClient.EtcdError) = result, error.code == .unavailable {
                 return send(lookup, keys, isExact: false, upstream, caller, answer)
