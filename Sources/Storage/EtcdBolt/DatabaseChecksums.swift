@@ -55,7 +55,11 @@ final class DatabaseChecksums {
         }
         table.extend(to: origin == .stored ? sectors : 0)
         guard !readOnly else { return }
-        if isNext { try place.disk.rename(place.next.path, to: place.path) }
+        if isNext {
+            // Until then, a power loss may bring back the database that the other file is for.
+            try place.disk.synchronizeDirectory(directory(of: database.path))
+            try place.disk.rename(place.next.path, to: place.path)
+        }
         for path in [place.next.path, place.unfinished, place.next.unfinished] where place.disk.exists(path) {
             try place.disk.remove(path)
         }

@@ -202,6 +202,28 @@ struct BackendChecksumTests {
         #expect(!hasFailed)
     }
 
+    @Test("keeps its checksums if the power is lost during the start after such a failure", arguments: 1...12)
+    func failureThenPowerLoss(callOfStart: Int) throws {
+        try filled().close()
+        var random = SplitMix64(seed: UInt64(callOfStart))
+        var hasFailed = true
+        // Each call several times, since what survives is drawn.
+        for call in (8...8_000).map({ $0 / 8 }) where hasFailed {
+            let backend = try open()
+            #expect(backend.database.checksumOrigin == .stored, "before call \(call)")
+            disk.faults.failing = (call, 5)
+            try? backend.defragment()
+            hasFailed = disk.faults.failing == nil
+            disk.faults.failing = nil
+            disk.endProcess()
+            disk.faults.powerLoss = callOfStart
+            _ = try? open()
+            disk.crash(random: &random)
+            disk.faults = MemoryDisk.Faults()
+        }
+        #expect(!hasFailed)
+    }
+
     @Test("rewrites its checksums in parts, whatever its size, and may end after any commit", arguments: [200, 2_000])
     func rewriteInParts(changes: Int64) throws {
         var sizes = ChecksumFile.Sizes()
