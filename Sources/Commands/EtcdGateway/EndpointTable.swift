@@ -10,8 +10,10 @@ final class EndpointTable: Sendable {
         var choice: EndpointChoice
     }
 
-    /// The connect timeout, after which an endpoint counts as failed.
-    static let connectTimeoutMilliseconds: Int64 = 5_000
+    /// The connect timeout while another endpoint or address is left to try.
+    private static let connectTimeoutMilliseconds: Int64 = 5_000
+    /// The last one gets etcd's: all may be slow alike.
+    private static let lastConnectTimeoutMilliseconds: Int64 = 30_000
 
     private let state: Mutex<State>
     private let interval: Duration
@@ -28,6 +30,12 @@ final class EndpointTable: Sendable {
         state.withLock { state in
             state.choice.next(after: tried) { Int.random(in: 0..<$0) }.map { ($0, state.endpoints[$0].addresses) }
         }
+    }
+
+    /// In milliseconds, for the last of `tried`.
+    func connectTimeout(_ tried: [Int], hasOtherAddress: Bool) -> Int64 {
+        hasOtherAddress || state.withLock { tried.count < $0.endpoints.count }
+            ? Self.connectTimeoutMilliseconds : Self.lastConnectTimeoutMilliseconds
     }
 
     func failed(_ endpoint: Int, _ reason: String) {

@@ -141,7 +141,8 @@ final class Relay {
             guard descriptor >= 0 else { return end(index, connection) }
             Self.prepare(descriptor)
             if address.call({ connect(descriptor, $0, $1) }) == 0 || errno == EINPROGRESS {
-                attempt.deadline = Self.now() + EndpointTable.connectTimeoutMilliseconds
+                attempt.deadline =
+                    Self.now() + endpoints.connectTimeout(attempt.tried, hasOtherAddress: !attempt.addresses.isEmpty)
                 connection.attempt = attempt
                 connection.server = .init(descriptor: descriptor)
                 connecting.insert(index)
