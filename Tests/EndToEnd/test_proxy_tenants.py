@@ -1,8 +1,10 @@
 """No client of `etcd grpc-proxy` can fail another's calls, hold them up, or see keys that are not for it."""
 
+import re
 import signal
 import socket
 import subprocess
+from pathlib import Path
 
 import grpc
 import pytest
@@ -95,6 +97,47 @@ def test_load_waits_for_a_paused_member(member, proxy, calls, size):
     assert isinstance(client.call("KV.Range", key=b"other", timeout=6), Failure)
     member.process.send_signal(signal.SIGCONT)
     assert max(put.result().header.revision for put in puts) == first + calls
+
+
+@pytest.mark.parametrize("kind", ("range", "reading txn", "writing txn"))
+def test_more_responses_than_fit_at_once_are_all_served(member, proxy, kind):
+    client, messages = Client(proxy.endpoint), api().messages
+    for number in range(6):
+        first = client.call("KV.Put", key=b"big%d" % number, value=bytes(500_000)).header.revision
+    read = {"key": b"big", "range_end": b"bih"}
+    writes = [{"request_put": {"key": b"k"}}] * (kind == "writing txn")
+    method, request = ("KV.Range", messages.RangeRequest(**read)) if kind == "range" else (
+        "KV.Txn", messages.TxnRequest(success=[{"request_range": read}, *writes]))
+    # So that all responses come at once.
+    halt(member.process.pid)
+    calls = [client.method(method).future(request, timeout=120) for _ in range(250)]
+    assert isinstance(client.call("KV.Range", key=b"k", timeout=1), Failure)
+    member.process.send_signal(signal.SIGCONT)
+    assert all(calls.pop().result().ByteSize() > 3_000_000 for _ in range(250))
+    assert client.call("KV.Range", key=b"k").header.revision == first + 250 * len(writes)
+    peak = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{proxy.process.pid}/status").read_text())[1]) << 10
+    assert writes or peak < 550 << 20
+
+
+def test_streamed_responses_wait_their_turn(member, proxy):
+    client = Client(proxy.endpoint)
+    client.call("KV.Put", key=b"k")
+    halt(member.process.pid)
+    calls = [client.method("Maintenance.Snapshot")(api().messages.SnapshotRequest(), timeout=120) for _ in range(200)]
+    assert isinstance(client.call("KV.Range", key=b"k", timeout=1), Failure)
+    member.process.send_signal(signal.SIGCONT)
+    assert all(list(call)[-1].remaining_bytes == 0 for call in calls)
+
+
+def test_a_flood_of_renewals_leaves_the_shared_stream(member, proxy):
+    stream = Client(proxy.endpoint).stream("Lease.LeaseKeepAlive")
+    halt(member.process.pid)
+    for lease in range(1, 3_001):
+        stream.send(ID=lease)
+    assert isinstance(Client(proxy.endpoint).call("KV.Range", key=b"k", timeout=3), Failure)
+    member.process.send_signal(signal.SIGCONT)
+    assert sorted(stream.next().ID for _ in range(3_000)) == list(range(1, 3_001))
+    assert started(member, "LeaseKeepAlive") >= 2
 
 
 def test_a_call_waits_for_a_member_that_is_down(member, proxy):

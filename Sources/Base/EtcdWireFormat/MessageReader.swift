@@ -32,6 +32,9 @@ package struct MessageReader: Sendable {
     /// How many bytes of an unfinished message are kept.
     package var bufferedBytes: Int { body.count }
 
+    /// The length of the unfinished message, once its prefix has come.
+    package var announcedLength: Int? { prefixCount == Self.prefixLength ? length : nil }
+
     /// A reader before its first message.
     package init() {}
 

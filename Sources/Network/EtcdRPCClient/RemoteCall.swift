@@ -3,10 +3,16 @@ import EtcdWireFormat
 
 /// Receives a call's responses, on the connection's event loop. The last callback is `finished`, exactly once.
 package protocol CallObserver: AnyObject {
+    /// A part of a response of `length` bytes arrived.
+    func receiving(length: Int)
     /// A response arrived, whole.
     func received(_ message: [UInt8])
     /// The call is over.
     func finished(_ outcome: CallOutcome)
+}
+
+extension CallObserver {
+    package func receiving(length: Int) {}
 }
 
 /// How a call ended.

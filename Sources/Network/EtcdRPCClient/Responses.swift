@@ -64,6 +64,7 @@ extension ClientSession {
             refuse(call, EtcdError(.internal, "grpc: received unexpected payload format"))
             return bytes.count
         }
+        if !call.isOver, let length = call.reader.announcedLength { call.observer.receiving(length: length) }
         // Buffered bytes are not consumed, so they do not open the window.
         let count = bytes.count - (call.isPaused ? rest.count : 0)
         note(taken: count, on: call)

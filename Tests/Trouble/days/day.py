@@ -17,6 +17,8 @@ class Day:
     # For peers and clients.
     tls: bool = False
     auth: bool = False
+    # Whether callers go through a gRPC proxy beside each member.
+    proxy: bool = False
 
     # What each sync takes, on all disks.
     sync: float = 0.005
@@ -57,7 +59,8 @@ class Day:
             return f"{len(spans)} {name} of up to {max(length for _, length in spans):g} s" if spans else ""
 
         parts = [
-            f"{self.members} members", self.tls and "TLS", self.auth and "auth", f"syncs {1000 * self.sync:g} ms",
+            f"{self.members} members", self.tls and "TLS", self.auth and "auth", self.proxy and "gRPC proxies",
+            f"syncs {1000 * self.sync:g} ms",
             self.slow_disk and f"a {self.slow_disk}'s {self.slower_by:g} s more", lengths("stalls", self.stalls),
             lengths("pauses", self.pauses), f"round trip {1000 * self.round_trip:g} ms",
             self.bandwidth and f"{self.bandwidth / MEGABYTE:g} MB/s", f"{self.connections * self.members} connections",
@@ -103,6 +106,7 @@ def draw(seed: int) -> Day:
         day.watchers = dice.choice([10, 300])
     if day.sync >= 0.2 and not day.slow_disk and dice.random() < 0.4:
         day.sync, day.slow_disk, day.slower_by = 0.005, "quorum", day.sync
+    day.proxy = not day.auth and not day.tls and dice.random() < 0.3
     return day
 
 

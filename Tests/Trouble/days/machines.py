@@ -9,7 +9,7 @@ from network import Network
 
 from days.day import Day
 from days.disk import SlowDisk
-from days.rpc import PORT
+from days.rpc import PORT, PROXY_PORT
 from harness.member import clean_environment
 
 # Large packets keep the switch cheap.
@@ -35,6 +35,14 @@ class Machine:
                 "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url, *flags,
             ], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clean_environment(), preexec_fn=move_in)
 
+    def start_proxy(self, binary: str, logs: Path) -> None:
+        with open(logs / f"{self.name}-proxy.log", "wb") as log:
+            self.proxy = subprocess.Popen([
+                binary, "grpc-proxy", "start", "--endpoints", self.client_url,
+                "--listen-addr", f"{self.namespace.client_address}:{PROXY_PORT}",
+            ], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clean_environment(),
+                preexec_fn=lambda: namespaces.enter(self.namespace.file))
+
 
 class Machines:
     """They start with fast disks and links."""
@@ -49,6 +57,8 @@ class Machines:
             flags += self._secure(data)
         for machine in self.all:
             machine.start(binary, flags, data, logs)
+            if day.proxy:
+                machine.start_proxy(binary, logs)
 
     def _secure(self, directory: Path) -> list[str]:
         # Not at the top: days without TLS need only Python's standard library.

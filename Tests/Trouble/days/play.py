@@ -18,7 +18,7 @@ from days.callers import Callers, Endpoint
 from days.day import Day
 from days.machines import Machines
 from days.result import Result
-from days.rpc import Channel, Failed
+from days.rpc import PORT, PROXY_PORT, Channel, Failed
 from days.wire import field, fields
 
 TESTS = Path(__file__).resolve().parents[2]
@@ -107,11 +107,12 @@ async def run(day: Day, machines: Machines) -> Result:
     operators = [Channel(host, machines.tls) for host in hosts]
     await find_leader(machines, operators)
     token = await enable_auth(operators) if day.auth else ""
-    leader = await find_leader(machines, operators)
+    port = PROXY_PORT if day.proxy else PORT
+    leader = await find_leader(machines, [Channel(host, None, port=port) for host in hosts] if day.proxy else operators)
     callers = Callers(day, [
         Endpoint(
-            "leader" if host == hosts[leader] else "followers", Channel(host, machines.tls, token),
-            [Channel(host, machines.tls, token) for _ in range(day.connections)])
+            "leader" if host == hosts[leader] else "followers", Channel(host, machines.tls, token, port),
+            [Channel(host, machines.tls, token, port) for _ in range(day.connections)])
         for host in hosts[leader:] + hosts[:leader]])
     await callers.prepare()
     first_term = await term(operators)

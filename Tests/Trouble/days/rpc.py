@@ -17,7 +17,7 @@ from days.wire import decode_headers, encode_headers
 
 # Seconds. Above etcd's own request timeout of 7, so that the server's answer is what counts.
 TIMEOUT = 10
-PORT = 2379
+PORT, PROXY_PORT = 2379, 23790
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
@@ -84,7 +84,7 @@ class Stream:
 
 
 class Connection(asyncio.Protocol):
-    def __init__(self, host: str, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
         self.takes_calls = True
         self._transport: Any = None
         self._input, self._output = bytearray(), bytearray(PREFACE)
@@ -100,7 +100,7 @@ class Connection(asyncio.Protocol):
         self._is_writable = self._will_flush = False
         self._frame(SETTINGS, 0, 0, struct.pack(">HIHI", HEADER_TABLE_SIZE, 0, INITIAL_WINDOW_SIZE, OWN_WINDOW))
         self._frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", OWN_WINDOW))
-        self._connecting = asyncio.create_task(self._connect(host, tls))
+        self._connecting = asyncio.create_task(self._connect(host, port, tls))
 
     def submit(self, stream: Stream) -> None:
         (self._sending if stream.id else self._unopened).append(stream)
@@ -119,9 +119,9 @@ class Connection(asyncio.Protocol):
 
     # ---- The socket
 
-    async def _connect(self, host: str, tls: ssl.SSLContext | None) -> None:
+    async def _connect(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
         try:
-            self._transport, _ = await asyncio.get_running_loop().create_connection(lambda: self, host, PORT, ssl=tls)
+            self._transport, _ = await asyncio.get_running_loop().create_connection(lambda: self, host, port, ssl=tls)
             self.resume_writing()
         except OSError as error:
             self.connection_lost(error)
@@ -250,13 +250,13 @@ def _headers(method: str, is_unary: bool, is_secure: bool, token: str) -> bytes:
 class Channel:
     """One connection to a member, which the next call makes again if it is lost. Methods are named as "KV/Put"."""
 
-    def __init__(self, host: str, tls: ssl.SSLContext | None, token: str = "") -> None:
-        self._host, self._tls, self.token = host, tls, token
-        self._connection = Connection(host, tls)
+    def __init__(self, host: str, tls: ssl.SSLContext | None, token: str = "", port: int = PORT) -> None:
+        self._host, self._port, self._tls, self.token = host, port, tls, token
+        self._connection = Connection(host, port, tls)
 
     def stream(self, method: str, is_unary: bool = False) -> Stream:
         if not self._connection.takes_calls:
-            self._connection = Connection(self._host, self._tls)
+            self._connection = Connection(self._host, self._port, self._tls)
         return Stream(self._connection, _headers(method, is_unary, self._tls is not None, self.token), is_unary)
 
     async def call(self, method: str, request: bytes = b"") -> bytes:

@@ -18,6 +18,8 @@ final class Call: CallObserver, @unchecked Sendable {
     var needsToken = true
     /// Receives each response of a server-streaming call. After the first, the call is not retried.
     var streaming: (([UInt8]) -> Void)?
+    /// Gets the length of a response whenever a part of it has arrived, and may cancel the call.
+    var arriving: ((Int) -> Void)?
     /// Its index in the engine's list, while it is there, and its arrival order.
     var slot: Int?
     var serial = 0
@@ -93,6 +95,8 @@ final class Call: CallObserver, @unchecked Sendable {
         carrier.connection.send(request, on: remote, isLast: !staysOpen)
         if isPaused { carrier.connection.pause(remote) }
     }
+
+    func receiving(length: Int) { arriving?(length) }
 
     func received(_ message: [UInt8]) {
         guard let streaming else {
@@ -216,7 +220,7 @@ final class Call: CallObserver, @unchecked Sendable {
     private func end(_ result: Result<[UInt8], any Error>) {
         guard let caller = caller.take() else { return }
         isWaiting = false
-        streaming = nil
+        (streaming, arriving) = (nil, nil)
         engine.calls.remove(self)
         switch caller {
         case .task(let continuation): continuation.resume(with: result)

@@ -26,18 +26,16 @@ struct RetryPlan {
     let isRepeatable: Bool
     private let canRenewToken: Bool
     private let requiresLeader: Bool
-    private let attempts: Int
     private var attempt = 0
     private var refusedTokens = 0
     private var leaderless = 0
     /// Whether any attempt may have been applied, or may still be.
     private(set) var mayHaveHappened = false
 
-    init(isRepeatable: Bool, canRenewToken: Bool, requiresLeader: Bool = false, attempts: Int = Self.attempts) {
+    init(isRepeatable: Bool, canRenewToken: Bool, requiresLeader: Bool = false) {
         self.isRepeatable = isRepeatable
         self.canRenewToken = canRenewToken
         self.requiresLeader = requiresLeader
-        self.attempts = attempts
     }
 
     /// An attempt was abandoned without a response.
@@ -49,11 +47,11 @@ struct RetryPlan {
         // Pause once per round over a quorum of the endpoints: the next one may well respond.
         let pause = attempt % (endpoints / 2 + 1) == 0 ? Self.pause : .zero
         guard case .failed(let failure) = outcome else {
-            return .again(after: attempt < attempts ? pause : Self.longPause)
+            return .again(after: attempt < Self.attempts ? pause : Self.longPause)
         }
         let error = failure.withKnownCode
         if ending != .status || !Self.isWithoutEffect(error) { mayHaveHappened = true }
-        guard attempt < attempts else { return .fail }
+        guard attempt < Self.attempts else { return .fail }
         if error.isAboutToken {
             // Users or roles changed while the call was in flight, which also affects calls without a token.
             if error.is(.authOldRevision) { return .again(after: pause, renewingToken: canRenewToken) }

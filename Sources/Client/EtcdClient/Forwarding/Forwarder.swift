@@ -5,9 +5,6 @@ internal import NIOPosix
 /// Forwards other programs' calls to the cluster unchanged; the gRPC proxy is built on it. Confined to the client's
 /// event loop.
 package final class Forwarder: @unchecked Sendable {
-    /// The attempts for a read before the caller gets the error. The caller will retry too.
-    private static let attempts = 5
-
     private let owner: EngineOwner
     var engine: Engine { owner.engine }
 
@@ -29,12 +26,15 @@ package final class Forwarder: @unchecked Sendable {
     /// - Parameters:
     ///   - isRepeatable: whether it changes nothing, so that it may be retried on another member.
     ///   - deadline: the caller's deadline.
+    ///   - arriving: gets the length of a response whenever a part of it has arrived.
     @discardableResult
     package func call(
         _ method: EtcdMethod, _ request: [UInt8], fields: [(String, String)], isRepeatable: Bool,
-        deadline: NIODeadline? = nil, _ completion: @escaping (Result<[UInt8], any Error>) -> Void
+        deadline: NIODeadline? = nil, arriving: ((Int) -> Void)? = nil,
+        _ completion: @escaping (Result<[UInt8], any Error>) -> Void
     ) -> ForwardedCall {
         let call = prepare(method, request, fields: fields, isRepeatable: isRepeatable, deadline: deadline)
+        call.arriving = arriving
         call.start(completion)
         return ForwardedCall(call: call)
     }
@@ -44,7 +44,7 @@ package final class Forwarder: @unchecked Sendable {
     ) -> Call {
         let plan = RetryPlan(
             isRepeatable: isRepeatable, canRenewToken: false,
-            requiresLeader: fields.contains { $0 == leaderRequirement[0] }, attempts: Self.attempts)
+            requiresLeader: fields.contains { $0 == leaderRequirement[0] })
         return Call(method, request, fields: fields, plan: plan, deadline: deadline ?? .distantFuture, engine: engine)
     }
 }

@@ -239,7 +239,7 @@ final class KeyValueCalls: @unchecked Sendable {
 
 extension TxnRequest {
     /// The keys that either branch of the transaction may write.
-    fileprivate var writtenKeys: [WatchedKeys] {
+    var writtenKeys: [WatchedKeys] {
         (success + failure).flatMap { operation -> [WatchedKeys] in
             switch operation {
             case .none, .range: []

@@ -18,6 +18,9 @@ final class PassedCalls: @unchecked Sendable {
         .userList, .roleGet, .roleList,
     ]
 
+    /// A response that fits one frame never waits.
+    private static let smallResponse = 16 << 10
+
     let upstream: Upstream
     private let limits: Limits
 
@@ -44,15 +47,32 @@ final class PassedCalls: @unchecked Sendable {
     }
 
     /// Forwards `message` for `call`. `answer` gets the response; an error fails the call at once.
+    ///
+    /// Only its first bytes tell the size of a response. If the client has no room for it, a read is cancelled, and sent again when its
+    /// memory is `granted`. Waiting in flow control would take the member's memory for a connection that all clients share.
     func ask(
         _ method: EtcdMethod, _ call: UnaryCall, _ caller: Caller, _ message: [UInt8],
+        granted: SharedBudget.Claim? = nil,
         _ answer: @escaping ([UInt8]) throws -> Void
     ) {
         if let refusal = refusal(ofSending: message) { return call.fail(refusal) }
-        let forwarded = upstream.call(
-            method, message, as: caller,
-            isRepeatable: Self.repeatable.contains(method), deadline: call.deadline
-        ) { [limits] result in
+        let isRepeatable = Self.repeatable.contains(method)
+        var claim = granted
+        weak var inFlight: UpstreamCall?
+        let forwarded = upstream.call(method, message, as: caller, isRepeatable: isRepeatable, deadline: call.deadline)
+        {
+            [self] length in
+            if let claim { return claim.resize(to: length) }
+            guard length > Self.smallResponse else { return }
+            let budget = upstream.shares[call.peer].responses
+            claim = budget.take(length, for: call.connectionNumber)
+            guard claim == nil else { return }
+            guard isRepeatable || method == .txn && Self.isReadOnly(message) else {
+                return claim = budget.adopt(length, for: call.connectionNumber)
+            }
+            inFlight?.cancel()
+            call.wait(for: length, of: budget) { [self] in ask(method, call, caller, message, granted: $0, answer) }
+        } _: { [limits] result in
             do {
                 let reply = try result.get()
                 guard reply.count <= limits.received else {
@@ -61,11 +81,17 @@ final class PassedCalls: @unchecked Sendable {
                         "grpc: received message larger than max (\(reply.count) vs. \(limits.received))")
                 }
                 try answer(reply)
+                if let claim { call.holdUntilSent(claim) }
             } catch {
                 call.fail(Status(error))
             }
         }
+        inFlight = forwarded
         call.onCancel { _ in forwarded.cancel() }
+    }
+
+    private static func isReadOnly(_ transaction: [UInt8]) -> Bool {
+        (try? transaction.withUnsafeBytes { try TxnRequest(decoding: $0) })?.writtenKeys.isEmpty == true
     }
 
     func refusal(ofSending message: [UInt8]) -> Status? {
@@ -77,8 +103,8 @@ final class PassedCalls: @unchecked Sendable {
 
 /// A forwarded server-streaming call.
 final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
-    /// How many streams it counts as against the client's limit: it buffers several megabytes for a slow reader.
-    private static let cost = 1_024
+    /// What it buffers for a slow reader: the flow-control window towards the member.
+    private static let buffered = 4 << 20
 
     private let method: EtcdMethod
     private let call: StreamCall
@@ -87,6 +113,8 @@ final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
     private let answer: ([UInt8]) throws -> [UInt8]
     private var replies: ForwardedReplies?
     private var release: (() -> Void)?
+    private var memory: SharedBudget.Claim?
+    private var hasRequest = false
     private var isOver = false
 
     /// Forwards a call. `ask` transforms the request, `answer` each response.
@@ -102,11 +130,19 @@ final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
     }
 
     func received(_ message: [UInt8]) {
-        guard !isOver, replies == nil else { return }
+        guard !isOver, !hasRequest else { return }
+        hasRequest = true
+        call.wait(for: Self.buffered, of: calls.upstream.shares[call.peer].streamedResponses) { [self] claim in
+            memory = claim
+            forward(message)
+        }
+    }
+
+    private func forward(_ message: [UInt8]) {
         do {
             let request = try ask(message)
             if let refusal = calls.refusal(ofSending: request) { throw refusal }
-            let slot = try calls.upstream.slot(for: calls.upstream.shares[call.peer], cost: Self.cost)
+            let slot = try calls.upstream.slot(for: calls.upstream.shares[call.peer])
             release = slot.release
             replies = ForwardedReplies(
                 method, request, fields: Caller(call.metadata).fields, over: slot.forwarder, to: self)
@@ -141,6 +177,6 @@ final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
         isOver = true
         replies?.cancel()
         release?()
-        release = nil
+        (release, memory) = (nil, nil)
     }
 }

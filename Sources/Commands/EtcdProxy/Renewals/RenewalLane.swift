@@ -91,18 +91,23 @@ final class RenewalLane: ForwardedExchangeUser {
 
 /// A client's keepalive stream.
 final class RenewalStream: StreamHandler {
-    /// The limit of pending renewals per client. Beyond it, each of the client's streams is read one renewal at a time,
-    /// so that other clients never queue far behind.
-    private static let waitingLimit = 1_000
+    /// Once a client has so many pending renewals, each of its streams with more than one gets a lane of its own, so that other clients
+    /// never queue far behind.
+    private static let sharedLimit = 1_000
+    /// Beyond so many, each of its streams is read one renewal at a time. They take about 20 MB.
+    private static let waitingLimit = 100_000
 
     private let call: StreamCall
     private let lane: RenewalLane
+    private let makeLane: () throws -> RenewalLane
+    private var ownLane: RenewalLane?
     private let share: ClientShare
     private var waiting = 0
     private var isHalfClosed = false
     private var isOver = false
 
-    init(_ call: StreamCall, _ lane: RenewalLane, _ share: ClientShare) {
+    init(_ call: StreamCall, _ lane: RenewalLane, _ share: ClientShare, ownLane: @escaping () throws -> RenewalLane) {
+        makeLane = ownLane
         self.call = call
         self.lane = lane
         self.share = share
@@ -129,7 +134,11 @@ final class RenewalStream: StreamHandler {
         waiting += 1
         share.renewals += 1
         if !mayRead { call.pauseReading() }
-        lane.renew(lease, for: self)
+        if ownLane == nil, waiting > 1, share.renewals > Self.sharedLimit {
+            ownLane = try? makeLane()
+            ownLane?.open(self)
+        }
+        (ownLane ?? lane).renew(lease, for: self)
     }
 
     func answer(_ message: [UInt8]) {
@@ -160,5 +169,6 @@ final class RenewalStream: StreamHandler {
         guard !isOver else { return }
         isOver = true
         lane.close(self)
+        ownLane?.close(self)
     }
 }

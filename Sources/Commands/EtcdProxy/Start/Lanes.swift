@@ -21,7 +21,15 @@ final class Lanes: @unchecked Sendable {
                 open(call) { caller, share in WatchStream(call, try watchLane(caller, share), share) }
             },
             EtcdMethod.leaseKeepAlive.path: .stream { [self] call in
-                open(call) { caller, share in RenewalStream(call, try renewalLane(caller, share), share) }
+                open(call) { caller, share in
+                    let own = { [upstream] in
+                        let (forwarder, release) = try upstream.slot(for: share)
+                        return RenewalLane(caller, upstream, forwarder, emptied: release)
+                    }
+                    // When a user may not renew a lease, a member ends the whole stream without naming the lease.
+                    return RenewalStream(
+                        call, try caller.token == nil ? sharedLane(caller) : own(), share, ownLane: own)
+                }
             },
         ]
     }
@@ -47,16 +55,14 @@ final class Lanes: @unchecked Sendable {
         return lane
     }
 
-    private func renewalLane(_ caller: Caller, _ share: ClientShare) throws -> RenewalLane {
+    private func sharedLane(_ caller: Caller) throws -> RenewalLane {
         if let lane = renewals[caller] { return lane }
-        // When a user may not renew a lease, a member ends the whole stream without naming the lease.
-        let isShared = caller.token == nil
-        let (forwarder, release) = try upstream.slot(for: isShared ? nil : share)
+        let (forwarder, release) = try upstream.slot(for: nil)
         let lane = RenewalLane(caller, upstream, forwarder) { [unowned self] in
             renewals[caller] = nil
             release()
         }
-        if isShared { renewals[caller] = lane }
+        renewals[caller] = lane
         return lane
     }
 }

@@ -55,7 +55,9 @@ final class ProxyServer: Sendable {
         configuration.maximumConnections = DescriptorBudget.ofProcess.clients
         // The senders bound what a client leaves unread.
         configuration.pendingLimit = .max
-        if let streams = settings.maximumStreams { configuration.maximumConcurrentStreams = streams }
+        // Responses to writes cannot wait. etcd's proxy holds each several times, and has run out of memory by then.
+        configuration.connectionPendingLimit = sysconf(Int32(_SC_PHYS_PAGES)) / 2 * sysconf(Int32(_SC_PAGESIZE))
+        configuration.maximumConcurrentStreams = settings.maximumStreams ?? Server.Configuration.unlimitedStreams
         configuration.keepaliveInterval = TimeAmount(clamping: settings.keepalive.interval)
         configuration.keepaliveTimeout = TimeAmount(clamping: settings.keepalive.timeout)
         configuration.minimumPingInterval = TimeAmount(clamping: settings.keepalive.minimum)

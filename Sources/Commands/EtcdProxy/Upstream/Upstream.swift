@@ -63,13 +63,15 @@ final class Upstream: @unchecked Sendable {
     @discardableResult
     func call(
         _ method: EtcdMethod, _ request: [UInt8], as caller: Caller, isRepeatable: Bool,
-        deadline: NIODeadline? = nil, _ completion: @escaping (Result<[UInt8], any Error>) -> Void
+        deadline: NIODeadline? = nil, arriving: ((Int) -> Void)? = nil,
+        _ completion: @escaping (Result<[UInt8], any Error>) -> Void
     ) -> UpstreamCall {
         let call = UpstreamCall(completion)
         do {
             let slot = try calls.take()
             call.forwarded = slot.forwarder.call(
-                method, request, fields: caller.fields, isRepeatable: isRepeatable, deadline: deadline
+                method, request, fields: caller.fields, isRepeatable: isRepeatable, deadline: deadline,
+                arriving: arriving
             ) { [self] result in
                 var code = Status.Code.ok
                 if case .failure(let error) = result { code = Status(error).code }
@@ -85,19 +87,19 @@ final class Upstream: @unchecked Sendable {
 
     // MARK: Long-lived streams
 
-    /// Reserves a slot for a stream, charging `cost` to `share`, which is nil if all clients share the stream. Call
+    /// Reserves a slot for a stream, charging it to `share`, which is nil if all clients share the stream. Call
     /// `release` once, when the stream ends.
-    func slot(for share: ClientShare?, cost: Int = 1) throws -> (forwarder: Forwarder, release: () -> Void) {
-        guard share?.streams.take(cost) ?? true else { throw Status.tooManyRequests }
+    func slot(for share: ClientShare?) throws -> (forwarder: Forwarder, release: () -> Void) {
+        guard share?.streams.take(1) ?? true else { throw Status.tooManyRequests }
         do {
             let slot = try streams.take()
             let release = { [streams] in
-                share?.streams.giveBack(cost)
+                share?.streams.giveBack(1)
                 streams.release(slot, wasReset: true)
             }
             return (slot.forwarder, release)
         } catch {
-            share?.streams.giveBack(cost)
+            share?.streams.giveBack(1)
             throw error
         }
     }

@@ -82,6 +82,14 @@ extension UnaryCall: BudgetedCall {
         return size() <= RequestMemory.smallMessage && !isOverdrawn
     }
 
+    /// If the call has its response, keeps `claim` until the HTTP/2 stream that carries that has closed. Only on `eventLoop`.
+    package func holdUntilSent(_ claim: SharedBudget.Claim) {
+        switch carrier {
+        case .stream(let stream): if stream.isFinished { stream.hold(claim) }
+        case .local(let call): if call.isFinished { call.link?.hold(claim) }
+        }
+    }
+
     /// Stops counting the request, for a call that may last for hours and is bounded otherwise. Only on `eventLoop`.
     package func releaseRequest() {
         switch carrier {

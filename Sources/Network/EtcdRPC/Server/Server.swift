@@ -34,6 +34,8 @@ public final class Server: Sendable {
         /// `max-concurrent-streams` does; the default here leaves room for thousands of watches while one connection stays
         /// within some tens of MiB.
         public var maximumConcurrentStreams: UInt32 = 16_384
+        /// Stands for etcd's default of no limit. So many watch streams would take it over 30 GB.
+        package static let unlimitedStreams: UInt32 = 1_000_000
         /// A further limit on one connection's backlog in ``requestMemory``, in bytes; beyond it requests are refused.
         public var maximumRequestBytes = Int.max
         /// The largest list of header fields, in HTTP/2's count. nghttp2 itself accepts up to 64 KiB.

@@ -33,9 +33,9 @@ extension Server.Configuration {
         // In JSON, bytes take a third more, and there is some text around them.
         maximumHTTPBody = 2 * maximumMessageSize
         let grpc = configuration.grpc
-        // etcd's default means no limit, and so does zero. A million watch streams would take it over 30 GB.
+        // etcd's default means no limit, and so does zero.
         let streams = grpc.maximumConcurrentStreams
-        maximumConcurrentStreams = streams != .max && streams != 0 ? streams : 1_000_000
+        maximumConcurrentStreams = streams != .max && streams != 0 ? streams : Self.unlimitedStreams
         minimumPingInterval =
             grpc.keepaliveMinimumMilliseconds > 0
             ? .milliseconds(grpc.keepaliveMinimumMilliseconds) : Self.standardPingInterval

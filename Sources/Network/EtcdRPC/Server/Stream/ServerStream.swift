@@ -33,6 +33,8 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     /// How many bytes of the connection's backlog are for the request of a call that awaits its response.
     var requestBytes = 0
     var awaited: SharedBudget.Claim?
+    /// See ``UnaryCall/holdUntilSent(_:)``.
+    private var heldUntilSent: SharedBudget.Claim?
     /// How many bytes of the connection's backlog are for what is still arriving.
     var reservedBytes = 0
     /// How many of them are for a large head, which counts until the stream is closed.
@@ -127,10 +129,12 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         }
     }
 
+    func hold(_ claim: SharedBudget.Claim) { if session != nil { heldUntilSent = claim } }
+
     override func closed(code: UInt32) {
         if reservedBytes > 0 { connection.keep(-reservedBytes) }
         reservedBytes = 0
-        awaited = nil
+        (awaited, heldUntilSent) = (nil, nil)
         if kind == .http { dropBody() }
         guard !isFinished else { return }
         isFinished = true
