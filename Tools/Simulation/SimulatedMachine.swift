@@ -171,6 +171,7 @@ final class SimulatedMachine {
     }
 
     private func beginRepair(_ damage: DatabaseDamage) {
+        (process ?? stopping)?.loop.leaveChecksums()
         kill()
         world.injuries.repairBegins(on: self, damage.description)
         do {

@@ -9,10 +9,14 @@ package enum ClosingFailure: Error {
 }
 
 extension MemberLoop {
+    /// Stores checksums that a full disk has left in memory alone. Also for a member that cannot go on: without them, its repair cannot
+    /// tell damage from writes that the cluster lacks.
+    package func leaveChecksums() { core.applier.backend.scrubTarget.storeMissingChecksums() }
+
     /// The last step of a clean shutdown, once ``finish()`` was called and the log and the backend have finished their
     /// work: commits what is pending, and saves the state that speeds up the next start.
     package func leaveForNextStart() throws(ClosingFailure) {
-        defer { core.applier.backend.scrubTarget.storeMissingChecksums() }
+        defer { leaveChecksums() }
         if core.isDamaged { return }
         do throws(BackendError) { try core.applier.backend.commitNow() } catch { throw .commit(error) }
         // Without it, a file that another program has rewritten is copied at the next start.

@@ -278,7 +278,7 @@ final class RunningMember: @unchecked Sendable {
         threads.stop(isLost: isLost)
         audit?.stop()
         auditThread?.join()
-        if !isLost { leaveForNextStart() }
+        if isLost { parts.loop.leaveChecksums() } else { leaveForNextStart() }
         parts.loop.core.applier.backend.close()
         await pools.stop()
         await exporter?.stop()
