@@ -36,10 +36,11 @@ class Machine:
             ], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clean_environment(), preexec_fn=move_in)
 
     def start_proxy(self, binary: str, logs: Path) -> None:
+        address = f"{self.namespace.client_address}:{PROXY_PORT}"
         with open(logs / f"{self.name}-proxy.log", "wb") as log:
             self.proxy = subprocess.Popen([
                 binary, "grpc-proxy", "start", "--endpoints", self.client_url,
-                "--listen-addr", f"{self.namespace.client_address}:{PROXY_PORT}",
+                "--listen-addr", address, "--advertise-client-url", address,
             ], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clean_environment(),
                 preexec_fn=lambda: namespaces.enter(self.namespace.file))
 
