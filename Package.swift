@@ -469,8 +469,8 @@ let commandsTargets = group(
         library(
             "EtcdProxy",
             [
-                "EtcdAPI", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination", "EtcdGoText",
-                "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
+                "EtcdAPI", "EtcdApplier", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination",
+                "EtcdGoText", "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
                 "EtcdResolver", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", "EtcdProfiling", log, protobuf,
             ] + nio),
         library(

@@ -286,9 +286,23 @@ def test_leased_keys_are_read_without_the_cluster(cluster_with, proxy_to):
     assert second.call("KV.Range", key=b"k").count == 0
     assert second.call("KV.Put", key=b"k", value=b"6").header.revision > 0
     assert first.call("KV.Range", key=b"k").kvs[0].value == b"6"
+    assert second.call("KV.Range", key=b"none").count == 0
+    reads = [{"key": key, **options} for key in (b"k", b"none") for options in (
+        {}, {"keys_only": True}, {"count_only": True}, {"serializable": True}, {"min_mod_revision": 999}, {"max_create_revision": 1})]
+    compares = [{"key": key, "result": result, **operand} for key in (b"k", b"none") for result in range(4) for operand in (
+        {"target": "VALUE", "value": b"6"}, {"target": "VERSION", "version": 1}, {"target": "CREATE", "create_revision": 0})]
+
+    def outcomes(client: Client) -> list:
+        ranges = [client.call("KV.Range", **read) for read in reads]
+        branches = {"success": [{"request_range": read} for read in reads], "failure": [{"request_range": reads[0]}]}
+        transactions = [client.call("KV.Txn", compare=[compare], **branches) for compare in compares]
+        ranges += [result.response_range for one in transactions for result in one.responses]
+        return [one.succeeded for one in transactions] + [(one.count, list(one.kvs)) for one in ranges]
+
+    expected = outcomes(Client(member.endpoint))
     halt(member.process.pid)
     try:
-        assert first.call("KV.Range", key=b"k", timeout=5).kvs[0].value == b"6"
+        assert outcomes(second) == expected
         assert isinstance(first.call("KV.Range", key=b"other", timeout=1), Failure)
     finally:
         member.process.send_signal(signal.SIGCONT)

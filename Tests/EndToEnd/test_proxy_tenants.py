@@ -4,6 +4,7 @@ import re
 import signal
 import socket
 import subprocess
+import threading
 from pathlib import Path
 
 import grpc
@@ -34,6 +35,10 @@ def proxy(member, proxy_to):
 
 def started(member, method: str) -> float:
     return metrics.scrape(f"http://{member.endpoint}")["grpc_server_started_total"].value(grpc_method=method)
+
+
+def sent_bytes(member) -> float:
+    return metrics.scrape(f"http://{member.endpoint}")["etcd_network_client_grpc_sent_bytes_total"].value()
 
 
 def test_what_cannot_be_a_token_is_an_invalid_one(member, proxy):
@@ -117,6 +122,61 @@ def test_more_responses_than_fit_at_once_are_all_served(member, proxy, kind):
     assert client.call("KV.Range", key=b"k").header.revision == first + 250 * len(writes)
     peak = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{proxy.process.pid}/status").read_text())[1]) << 10
     assert writes or peak < 550 << 20
+
+
+@pytest.mark.parametrize("flag", ("", "--experimental-serializable-ordering", "--experimental-leasing-prefix=owners/"))
+def test_a_call_beside_others_reaches_a_member_once(member, proxy_to, flag):
+    client = Client(proxy_to("grpc-proxy", [member.endpoint], *flag.split()).endpoint)
+    for number in range(7):
+        client.call("KV.Put", key=b"k%d" % number, value=bytes(500_000))
+    first = client.call("KV.Range", key=b"k").header.revision
+    sent, listed = sent_bytes(member), threading.Event()
+
+    def work(is_writer: int) -> int:
+        puts = 0
+        while is_writer and not listed.is_set():
+            puts += 1
+            assert client.call("KV.Put", key=b"k", value=b"%d" % puts).header.revision == first + puts
+            assert client.call("KV.Range", key=b"k").kvs[0].value == b"%d" % puts
+        if not is_writer:
+            lists = [client.call("KV.Range", key=b"k", range_end=b"l", serializable=True) for _ in range(20)]
+            listed.set()
+            assert all(one.count >= 7 for one in lists)
+        return puts
+
+    assert max(in_parallel(2, work)) > 0
+    assert sent_bytes(member) - sent < 21 * 3_500_000
+
+
+def test_readers_of_a_leasing_proxy_do_not_starve_a_writer(member, proxy_to):
+    reader, writer = (
+        Client(proxy_to("grpc-proxy", [member.endpoint], "--experimental-leasing-prefix=owners/").endpoint) for _ in range(2))
+    keys, written = [b"k%d" % number for number in range(20)], threading.Event()
+    assert [reader.call("KV.Range", key=key).count for key in keys] == [0] * 20
+
+    def work(number: int):
+        while number < len(keys):
+            is_last = written.is_set()
+            count = reader.call("KV.Range", key=keys[number]).count
+            if is_last:
+                return count == 1
+        result = writer.call("KV.Txn", success=[{"request_put": {"key": key}} for key in keys])
+        written.set()
+        return result.succeeded
+
+    assert all(in_parallel(len(keys) + 1, work))
+
+
+def test_ordered_reads_of_many_callers_all_find_a_member_that_is_ahead(cluster_with, proxy_to):
+    endpoints = cluster_with(OURS, OURS, OURS).endpoints()
+    client = Client(proxy_to("grpc-proxy", endpoints, "--experimental-serializable-ordering").endpoint)
+
+    def work(_) -> bool:
+        return all(
+            client.call("KV.Put", key=b"k").header.revision <= client.call("KV.Range", key=b"k", serializable=True).header.revision
+            for _ in range(50))
+
+    assert all(in_parallel(20, work))
 
 
 def test_streamed_responses_wait_their_turn(member, proxy):
@@ -239,7 +299,8 @@ def test_nothing_is_answered_from_memory_once_users_are_on(member, proxy_to):
     member.put("k", "0")
 
     def read(proxy) -> list:
-        answers = [clients[proxy].call("KV.Range", key=b"k", serializable=kind) for kind in (True, False)]
+        cached, owned = {"range_end": b"k0", "serializable": True}, {}
+        answers = [clients[proxy].call("KV.Range", key=b"k", **kind) for kind in (cached, owned)]
         return [one.details if isinstance(one, Failure) else one.kvs[0].value for one in answers]
 
     assert read(through) == [b"0"] * 2

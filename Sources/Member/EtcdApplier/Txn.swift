@@ -280,7 +280,7 @@ struct TxnExecution {
 
 extension Compare {
     /// Whether the comparison holds for one pair.
-    fileprivate func holds(for pair: KeyValueView) -> Bool {
+    package func holds(for pair: KeyValueView) -> Bool {
         let difference: Int
         switch target {
         case .value:

@@ -10,7 +10,7 @@ import Testing
     /// A cache that follows `keys` from `revision` on.
     private static func following(_ keys: WatchedKeys, after revision: Int64 = 1) -> ResponseCache {
         let cache = ResponseCache()
-        for _ in 0..<2 { _ = cache.note([0], to: [1], about: keys, revision: revision, now: 0) }
+        for _ in 0..<2 { cache.note([0], to: [1], about: keys, revision: revision, now: 0) }
         cache.isWatching(keys, after: revision)
         return cache
     }
@@ -19,24 +19,25 @@ import Testing
         let cache = ResponseCache()
         var followed: [WatchedKeys] = []
         cache.follow = { followed.append($0) }
-        _ = cache.note([7], to: [1], about: Self.key("a"), revision: 5, now: 0)
+        cache.note([7], to: [1], about: Self.key("a"), revision: 5, now: 0)
         #expect(followed.isEmpty && cache.answer(to: [1], now: 0) == nil)
-        _ = cache.note([7], to: [1], about: Self.key("a"), revision: 5, now: 0)
+        cache.note([7], to: [1], about: Self.key("a"), revision: 5, now: 0)
         #expect(followed == [Self.key("a")])
         cache.isWatching(Self.key("a"), after: 5)
-        _ = cache.note([7], to: [1], about: Self.key("a"), revision: 5, now: 0)
+        cache.note([7], to: [1], about: Self.key("a"), revision: 5, now: 0)
         #expect(cache.answer(to: [1], now: 0) == [7])
     }
 
     @Test func aChangeForgetsWhatIsOlder() {
         let cache = Self.following(Self.key("a"))
-        _ = cache.note([5], to: [1], about: Self.key("a"), revision: 5, now: 0)
+        cache.note([5], to: [1], about: Self.key("a"), revision: 5, now: 0)
         cache.changed(Self.key("a"), at: 5)
         #expect(cache.answer(to: [1], now: 0) == [5])
         cache.changed(Self.key("a"), at: 6)
         #expect(cache.answer(to: [1], now: 0) == nil)
         // A member that was away knows only what was before.
-        #expect(cache.note([4], to: [1], about: Self.key("a"), revision: 4, now: 0) == .outdated)
+        cache.note([4], to: [1], about: Self.key("a"), revision: 4, now: 0)
+        #expect(cache.floor(of: Self.key("a")) > 4)
         #expect(cache.answer(to: [1], now: 0) == nil)
     }
 
@@ -50,7 +51,7 @@ import Testing
     ]) func aWriteForgetsWhatItTouches(written: WatchedKeys, touches: Bool) {
         let range = WatchedKeys(key: Array("b".utf8), rangeEnd: Array("d".utf8))
         let cache = Self.following(range)
-        _ = cache.note([5], to: [1], about: range, revision: 5, now: 0)
+        cache.note([5], to: [1], about: range, revision: 5, now: 0)
         cache.wrote(written, at: 6)
         #expect((cache.answer(to: [1], now: 0) == nil) == touches)
     }
@@ -65,7 +66,7 @@ import Testing
         cache.unfollow = { _ in watched -= 1 }
         for number in 0..<10_000 {
             let request = Array("\(number)".utf8)
-            for _ in 0..<3 { _ = cache.note([1], to: request, about: Self.key("\(number)"), revision: 1, now: 0) }
+            for _ in 0..<3 { cache.note([1], to: request, about: Self.key("\(number)"), revision: 1, now: 0) }
         }
         #expect(cache.count <= ResponseCache.Limit.answers && watched <= ResponseCache.Limit.answers && watched > 0)
         cache.clear()
@@ -74,7 +75,7 @@ import Testing
 
     @Test func answersAreGivenForAMinute() {
         let cache = Self.following(Self.key("a"))
-        _ = cache.note([5], to: [1], about: Self.key("a"), revision: 5, now: 1_000)
+        cache.note([5], to: [1], about: Self.key("a"), revision: 5, now: 1_000)
         #expect(cache.answer(to: [1], now: 60_999) == [5] && cache.answer(to: [1], now: 61_000) == nil)
     }
 
@@ -128,7 +129,9 @@ import Testing
                     let member = members.randomElement(using: &random)!
                     let change = changes[name]!.last { $0 <= member } ?? 0
                     let answer = [UInt8(change >> 8), UInt8(change & 0xFF)]
-                    guard cache.note(answer, to: request, about: keys, revision: member, now: 0) == .good else {
+                    let floor = cache.floor(of: keys)
+                    cache.note(answer, to: request, about: keys, revision: member, now: 0)
+                    guard member >= floor else {
                         continue
                     }
                     shown[name] = max(shown[name] ?? 0, change)

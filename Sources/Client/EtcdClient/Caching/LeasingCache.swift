@@ -1,5 +1,6 @@
 package import EtcdMessages
 internal import EtcdWireFormat
+internal import NIOCore
 internal import Synchronization
 
 extension Etcd {
@@ -15,19 +16,24 @@ extension Etcd {
             let holder: SessionKeys
             /// The revision at which it was acquired.
             var revision: Int
-            /// The cached pair, unless a write has invalidated it.
+            /// The pair as of the last write.
             var pair: KeyValue?
             /// The header of the response that it came from.
             var header: ResponseHeader
-            var isSure = true
-            /// The number of writes in flight, and in total.
+            /// The number of writes in flight.
             var openWrites = 0
-            var writes = 0
+
+            /// A key with a lease may expire without a revocation.
+            var isCurrent: Bool { openWrites == 0 && pair?.lease == nil && holder.end.value == nil }
         }
 
         private struct State {
             var session: Session?
             var owned: [Bytes: Ownership] = [:]
+            /// The writes of ranges that are in progress. No key is acquired meanwhile.
+            var rangeWrites = 0
+            /// The keys that were revoked lately.
+            var yielded: Set<Bytes> = []
         }
 
         /// The value that another program writes to an ownership key to revoke it.
@@ -36,6 +42,9 @@ extension Etcd {
         /// Each owned key costs an ownership key, a watch and a task, about 5 kB here. Further keys are read from the
         /// cluster.
         private static let maximumOwnedKeys = 20_000
+
+        /// How long a revoked key is left to its writer, as in etcd's client. On a slow cluster, four commits are added.
+        private static let yieldTime = Duration.seconds(2)
 
         private let etcd: Etcd
         private let prefix: [UInt8]
@@ -65,10 +74,16 @@ extension Etcd {
         /// The pair, and the header of the response that it came from.
         package func find(_ key: Bytes) async throws -> (pair: KeyValue?, header: ResponseHeader) {
             if let ownership = state.withLock({ $0.owned[key] }), ownership.holder.end.value == nil {
-                return ownership.isSure ? (ownership.pair, ownership.header) : try await refresh(key, ownership)
+                return ownership.isCurrent ? (ownership.pair, ownership.header) : try await read(key)
             }
             try Task.checkCancellation()
-            guard state.withLock({ $0.owned.count < Self.maximumOwnedKeys }) else { return try await read(key) }
+            guard
+                state.withLock({
+                    $0.owned.count < Self.maximumOwnedKeys && $0.rangeWrites == 0 && !$0.yielded.contains(key)
+                })
+            else {
+                return try await read(key)
+            }
             let (holder, own) = (try await session().keys, mark(key))
             guard holder.claims.tryClaim(own) else { return try await read(key) }
             let result: TransactionResult
@@ -76,7 +91,6 @@ extension Etcd {
                 result = try await holder.create(
                     own,
                     by: Transaction(
-                        // A key with a lease may expire without a revocation.
                         if: [.missing(own), .lease(key) == nil], then: [.get(key), .put(own, "", lease: holder.lease)],
                         else: [.get(key), .get(own)]))
             } catch {
@@ -99,19 +113,11 @@ extension Etcd {
             return (listing.first, listing.header)
         }
 
-        /// Reloads an owned key that this cache has written.
-        private func refresh(_ key: Bytes, _ before: Ownership) async throws -> (KeyValue?, ResponseHeader) {
-            let (pair, header) = try await read(key)
-            // The read is current if no write was in flight meanwhile.
-            guard before.openWrites == 0, pair?.lease == nil else { return (pair, header) }
-            state.withLock { state in
-                guard let now = state.owned[key], now.revision == before.revision, now.writes == before.writes
-                else { return }
-                state.owned[key]?.pair = pair
-                state.owned[key]?.header = header
-                state.owned[key]?.isSure = true
-            }
-            return (pair, header)
+        /// Runs `body` on one state of the cache. Its argument gives nil for a key that only the cluster knows.
+        package func withCached<Value: Sendable>(
+            _ body: ((Bytes) -> (pair: KeyValue?, header: ResponseHeader)?) -> Value
+        ) -> Value {
+            state.withLock { state in body { state.owned[$0].flatMap { $0.isCurrent ? ($0.pair, $0.header) : nil } } }
         }
 
         /// Owns a key until another program revokes it, or a revocation could go unnoticed.
@@ -122,7 +128,12 @@ extension Etcd {
             etcd.spawn { [weak self] in
                 try? await holder.etcd.waitForChange(of: .key(own), after: revision)
                 self?.forget(key, revision: revision)
+                self?.state.withLock { _ = $0.yielded.insert(key) }
+                let began = holder.etcd.engine.surroundings.now
                 try? await holder.delete(own, revision: revision, retriesRejections: true)
+                let commit = Duration.nanoseconds((holder.etcd.engine.surroundings.now - began).nanoseconds)
+                try? await holder.etcd.sleep(for: Self.yieldTime + commit * 4)
+                self?.state.withLock { _ = $0.yielded.remove(key) }
             }
         }
 
@@ -137,16 +148,19 @@ extension Etcd {
             etcd.spawn { _ = try? await holder.delete(own, revision: revision, retriesRejections: true) }
         }
 
+        /// Begins the session, so that the first read need not wait for it.
+        package func prepare() { etcd.spawn { [weak self] in _ = try? await self?.session() } }
+
         /// The session that ownership is bound to. When it ends, all owned keys are lost.
         private func session() async throws -> Session {
             if let session = state.withLock({ $0.session }), session.isAlive { return session }
             let new = try await etcd.session(duration)
             let session = state.withLock { state in
                 if let session = state.session, session.isAlive { return session }
-                state = State(session: new)
+                (state.session, state.owned) = (new, [:])
                 return new
             }
-            if session !== new { try? await new.close() }
+            if session !== new { etcd.spawn { _ = try? await new.close() } }
             return session
         }
 
@@ -167,34 +181,56 @@ extension Etcd {
         private func write(_ key: Bytes, _ operation: Operation) async throws -> Int {
             let own = mark(key)
             while true {
-                let ownership = state.withLock { state in
-                    state.owned[key]?.openWrites += 1
-                    state.owned[key]?.writes += 1
-                    state.owned[key]?.isSure = false
-                    return state.owned[key]
-                }
-                let revision = ownership?.revision ?? 0
-                defer {
-                    state.withLock { state in
-                        if revision > 0, state.owned[key]?.revision == revision {
-                            state.owned[key]?.openWrites -= 1
-                        }
-                    }
-                }
-                // The key has no owner, or this cache has owned it since `revision`.
-                let result: TransactionResult
-                do {
-                    result = try await etcd.transaction(
-                        if: [.createRevision(own) < revision + 1], then: [operation],
-                        else: [.update(own, Self.request)])
-                } catch {
-                    // The write may still arrive and change the key behind the cache's back. Any later ownership makes
-                    // its condition fail.
-                    if let ownership { giveUp(key, ownership) }
-                    throw error
+                let result = try await writing([key]) { conditions, reads in
+                    try await etcd.transaction(
+                        if: conditions, then: [operation] + reads, else: [.update(own, Self.request)])
                 }
                 if result.succeeded { return result.revision }
                 try await etcd.waitForDeletion(of: own, after: result.revision)
+            }
+        }
+
+        /// Runs a write of `keys`, which `body` makes on the conditions that nobody else owns them. The reads come last in it, and keep
+        /// the cache current.
+        private func writing(
+            _ keys: [Bytes], _ body: ([Condition], _ reads: [Operation]) async throws -> TransactionResult
+        ) async throws -> TransactionResult {
+            let held = state.withLock { state in
+                keys.map { key in
+                    state.owned[key]?.openWrites += 1
+                    return (key: key, ownership: state.owned[key])
+                }
+            }
+            defer {
+                state.withLock { state in
+                    for case (let key, let ownership?) in held where state.owned[key]?.revision == ownership.revision {
+                        state.owned[key]?.openWrites -= 1
+                    }
+                }
+            }
+            do {
+                let reads: [Operation] = held.filter { $0.ownership != nil }.map { .get($0.key) }
+                let result = try await body(
+                    held.map { .createRevision(mark($0.key)) < ($0.ownership?.revision ?? 0) + 1 },
+                    // Nested, so that they count as one operation.
+                    reads.isEmpty ? [] : [.transaction(Transaction(if: [], then: reads))])
+                guard result.succeeded, !reads.isEmpty else { return result }
+                let pairs = result.results.last?.pairs ?? []
+                state.withLock { state in
+                    for case (let key, let ownership?) in held {
+                        guard let now = state.owned[key], now.revision == ownership.revision,
+                            now.header.revision <= result.revision
+                        else { continue }
+                        state.owned[key]?.pair = pairs.first { $0.key == key }
+                        state.owned[key]?.header = result.header
+                    }
+                }
+                return result
+            } catch {
+                // The write may still arrive and change a key behind the cache's back. Any later ownership makes
+                // its condition fail.
+                for case (let key, let ownership?) in held { giveUp(key, ownership) }
+                throw error
             }
         }
 
@@ -205,17 +241,28 @@ extension Etcd {
             _ operation: RequestOp, writing keys: [KeyRange]
         ) async throws -> (reply: [UInt8], header: ResponseHeader) {
             let marks = keys.map { Namespace(prefix: prefix).full($0) }
+            let ranges = keys.filter { !$0.end.isEmpty }
+            // Otherwise this cache's readers could take a key back before every attempt.
+            state.withLock { $0.rangeWrites += ranges.count }
+            defer { state.withLock { $0.rangeWrites -= ranges.count } }
             while true {
-                try await giveBack(keys)
-                let request = TxnRequest(
-                    compare: marks.map { ((.createRevision(ofAll: $0) == 0) as Condition).request(in: etcd.keyspace) },
-                    success: [operation], failure: marks.map { Operation.list($0).request(in: etcd.keyspace) })
-                let reply = try await etcd.call(.txn) { request.encode(into: &$0) }
-                let result = try reply.read { bytes throws(WireError) in
-                    try TransactionResult(decoding: bytes, in: etcd.keyspace)
+                try await giveBack(ranges)
+                var reply: [UInt8] = []
+                let result = try await writing(keys.filter(\.end.isEmpty).map(\.start)) { conditions, reads in
+                    let unowned: [Condition] = ranges.map {
+                        .createRevision(ofAll: Namespace(prefix: prefix).full($0)) == 0
+                    }
+                    let request = TxnRequest(
+                        compare: (conditions + unowned).map { $0.request(in: etcd.keyspace) },
+                        success: [operation] + reads.map { $0.request(in: etcd.keyspace) },
+                        failure: marks.map { Operation.list($0).request(in: etcd.keyspace) })
+                    reply = try await etcd.call(.txn) { request.encode(into: &$0) }
+                    return try reply.read { bytes throws(WireError) in
+                        try TransactionResult(decoding: bytes, in: etcd.keyspace)
+                    }
                 }
                 if result.succeeded { return (try Self.firstResponse(in: reply), result.header) }
-                for mark in result.results.flatMap(\.pairs) {
+                try await inParallel(result.results.flatMap(\.pairs).filter { !isOwn($0) }) { [etcd] mark in
                     let asked = try await etcd.transaction(
                         if: [.exists(mark.key)], then: [.update(mark.key, Self.request)])
                     if asked.succeeded { try await etcd.waitForDeletion(of: mark.key, after: asked.revision) }
@@ -223,19 +270,30 @@ extension Etcd {
             }
         }
 
-        /// Gives up those of `keys` that this cache owns.
-        private func giveBack(_ keys: [KeyRange]) async throws {
-            let own = state.withLock { state in
-                guard keys.allSatisfy(\.end.isEmpty) else {
-                    return state.owned.filter { key, _ in keys.contains { $0.contains(key) } }
-                }
-                return keys.reduce(into: [:]) { $0[$1.start] = state.owned[$1.start] }
-            }
-            for (key, ownership) in own.sorted(by: { $0.key < $1.key }) {
-                let (mark, revision) = (mark(key), ownership.revision)
+        private func isOwn(_ mark: KeyValue) -> Bool {
+            let key = Bytes(Array(mark.key.array.dropFirst(prefix.count)))
+            return state.withLock { $0.owned[key]?.revision == mark.createRevision }
+        }
+
+        /// Gives up the keys in `ranges` that this cache owns.
+        private func giveBack(_ ranges: [KeyRange]) async throws {
+            guard !ranges.isEmpty else { return }
+            let own = state.withLock { $0.owned.filter { key, _ in ranges.contains { $0.contains(key) } } }
+            try await inParallel(own.sorted { $0.key < $1.key }.map { ($0.key, $0.value.revision) }) {
+                [self] key, revision in
                 forget(key, revision: revision)
                 // The task that keeps the ownership sees this, or the next revocation, and cleans up.
-                try await etcd.transaction(if: [.createRevision(mark) == revision], then: [.delete(mark)])
+                try await etcd.transaction(if: [.createRevision(mark(key)) == revision], then: [.delete(mark(key))])
+            }
+        }
+
+        /// One after the other, each would wait for a sync of its own.
+        private func inParallel<Item: Sendable>(
+            _ items: [Item], _ body: @escaping @Sendable (Item) async throws -> Void
+        ) async throws {
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                for item in items { group.addTask { try await body(item) } }
+                try await group.waitForAll()
             }
         }
 

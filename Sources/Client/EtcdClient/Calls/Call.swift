@@ -20,6 +20,7 @@ final class Call: CallObserver, @unchecked Sendable {
     var streaming: (([UInt8]) -> Void)?
     /// Gets the length of a response whenever a part of it has arrived, and may cancel the call.
     var arriving: ((Int) -> Void)?
+    var tour: Tour?
     /// Its index in the engine's list, while it is there, and its arrival order.
     var slot: Int?
     var serial = 0
@@ -84,7 +85,8 @@ final class Call: CallObserver, @unchecked Sendable {
     func send(avoiding avoided: Link? = nil) {
         guard caller != nil, attempt == nil else { return }
         let now = engine.surroundings.now
-        guard let carrier = engine.nextCarrier(needsToken: needsToken, avoiding: avoided) else {
+        guard let carrier = engine.nextCarrier(needsToken: needsToken, avoiding: avoided, after: tour?.visited ?? [])
+        else {
             isWaiting = true
             return
         }
@@ -116,6 +118,7 @@ final class Call: CallObserver, @unchecked Sendable {
         case .succeeded:
             carrier.link.served(on: carrier.connection)
             carrier.link.succeeded(since: began)
+            tour?.visited.insert(carrier.link.endpoint)
             if let reply = streaming == nil ? reply : [] { return end(.success(reply)) }
             plan.abandoned()
             return fail(EtcdError(.internal, "the call ended without a response"))

@@ -9,6 +9,13 @@ struct Balancer {
     /// Whether any link is healthy and usable.
     var hasGoodLink: Bool { links.contains { $0.standing == .good && $0.isUsable } }
 
+    /// A link that serves and is not among those `visited`, if any were.
+    func next(after visited: Set<Endpoint>, avoiding avoided: Link?) -> Link? {
+        guard !visited.isEmpty else { return nil }
+        return links.filter { $0.isUsable && $0.standing <= .slow && $0 !== avoided && !visited.contains($0.endpoint) }
+            .min { $0.standing < $1.standing }
+    }
+
     /// The next link; nil if the call should wait. `avoided` is picked only if no other is as good.
     mutating func next(avoiding avoided: Link? = nil) -> Link? {
         var best: Int?

@@ -122,10 +122,13 @@ final class Engine: @unchecked Sendable {
     }
 
     /// The link for the next call, with the token that it will carry; nil if it has to wait for ``linksChanged()``.
-    func nextCarrier(needsToken: Bool = true, avoiding avoided: Link? = nil) -> Carrier? {
+    func nextCarrier(needsToken: Bool = true, avoiding avoided: Link? = nil, after visited: Set<Endpoint> = [])
+        -> Carrier?
+    {
         // The first use connects to all endpoints.
         if balancer.links.isEmpty { connectFirst() }
-        guard !needsToken || login.isDone(), let link = balancer.next(avoiding: avoided),
+        guard !needsToken || login.isDone(),
+            let link = balancer.next(after: visited, avoiding: avoided) ?? balancer.next(avoiding: avoided),
             let connection = link.connection
         else { return nil }
         return Carrier(link: link, connection: connection, token: login.generation)

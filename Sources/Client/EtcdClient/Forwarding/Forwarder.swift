@@ -30,10 +30,11 @@ package final class Forwarder: @unchecked Sendable {
     @discardableResult
     package func call(
         _ method: EtcdMethod, _ request: [UInt8], fields: [(String, String)], isRepeatable: Bool,
-        deadline: NIODeadline? = nil, arriving: ((Int) -> Void)? = nil,
+        deadline: NIODeadline? = nil, tour: Tour? = nil, arriving: ((Int) -> Void)? = nil,
         _ completion: @escaping (Result<[UInt8], any Error>) -> Void
     ) -> ForwardedCall {
         let call = prepare(method, request, fields: fields, isRepeatable: isRepeatable, deadline: deadline)
+        call.tour = tour
         call.arriving = arriving
         call.start(completion)
         return ForwardedCall(call: call)
@@ -47,6 +48,14 @@ package final class Forwarder: @unchecked Sendable {
             requiresLeader: fields.contains { $0 == leaderRequirement[0] })
         return Call(method, request, fields: fields, plan: plan, deadline: deadline ?? .distantFuture, engine: engine)
     }
+}
+
+/// Makes a series of calls go to different members, whatever other calls come between them.
+package final class Tour {
+    /// Those that have responded.
+    var visited: Set<Endpoint> = []
+
+    package init() {}
 }
 
 /// A call in flight.

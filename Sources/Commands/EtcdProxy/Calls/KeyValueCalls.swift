@@ -81,45 +81,44 @@ final class KeyValueCalls: @unchecked Sendable {
                     call.respond(try stripped(reply, .range))
                 }
             }
-            let keys = WatchedKeys(key: request.key, rangeEnd: request.rangeEnd)
+            let own = WatchedKeys(key: request.key, rangeEnd: request.rangeEnd)
+            let keys = keyspace?.full(own) ?? own
             if isCached { reads.noteMiss() }
-            ask(call, caller, asked, triesLeft: 2 * calls.upstream.endpointCount) { [self] reply in
-                let revision = try Etcd.ResponseHeader(ofReply: reply).revision
-                let answer = try stripped(reply, .range)
-                let isNew =
-                    isCached
-                    ? reads.note(answer, to: message, about: keyspace?.full(keys) ?? keys, revision: Int64(revision))
-                        == .good
-                    : isInOrder(revision)
-                return (answer, isNew)
+            // What is written while the read is in flight need not be in it.
+            let least = floor ?? Int(reads.cache.floor(of: keys))
+            ask(call, caller, asked, from: least, Tour()) {
+                [self] answer, revision in
+                note([], at: revision)
+                if isCached { reads.note(answer, to: message, about: keys, revision: Int64(revision)) }
             }
         }
     }
 
-    /// Tries one member after another until a response is recent enough.
+    /// Asks each member in turn until a response has the revision `least`. Unless ordering is enabled, an older one is better than none.
     private func ask(
-        _ call: UnaryCall, _ caller: Caller, _ message: [UInt8], triesLeft: Int,
-        _ check: @escaping ([UInt8]) throws -> (answer: [UInt8], isNew: Bool)
+        _ call: UnaryCall, _ caller: Caller, _ message: [UInt8], from least: Int, _ tour: Tour, attempt: Int = 1,
+        _ observe: @escaping (_ answer: [UInt8], _ revision: Int) -> Void
     ) {
-        calls.ask(.range, call, caller, message) { [self] reply in
-            let (answer, isNew) = try check(reply)
-            if isNew { return call.respond(answer) }
-            guard triesLeft > 0 else {
-                guard floor != nil else { return call.respond(answer) }
+        let began = NIODeadline.now()
+        calls.ask(.range, call, caller, message, tour: tour) { [self] reply in
+            let (answer, revision) = (try stripped(reply, .range), try Etcd.ResponseHeader(ofReply: reply).revision)
+            observe(answer, revision)
+            let (now, membersLeft) = (NIODeadline.now(), calls.upstream.endpointCount - attempt)
+            let hasTime = now + (now - began) * 2 * membersLeft < call.deadline ?? .distantFuture
+            if revision >= least || floor == nil && (membersLeft <= 0 || !hasTime) { return call.respond(answer) }
+            guard membersLeft >= 0 else {
                 throw Status(
                     .unknown,
                     "etcdclient: no cluster members have a revision higher than the previously received revision")
             }
-            ask(call, caller, message, triesLeft: triesLeft - 1, check)
+            // The member that was ahead may be gone. A linearizable read waits until another has caught up.
+            var request = try message.withUnsafeBytes { try RangeRequest(decoding: $0) }
+            request.serializable = membersLeft > 0
+            ask(
+                call, caller, Self.encoded { request.encode(into: &$0) }, from: least, tour, attempt: attempt + 1,
+                observe)
             calls.upstream.flush()
         }
-    }
-
-    /// Whether a response is at least as recent as all earlier ones.
-    private func isInOrder(_ revision: Int) -> Bool {
-        guard let floor else { return true }
-        self.floor = max(floor, revision)
-        return revision >= floor
     }
 
     private func stream(_ call: StreamCall) -> any StreamHandler {
@@ -159,6 +158,9 @@ final class KeyValueCalls: @unchecked Sendable {
         guard looksAtWrites else { return pass(.txn, call, message, .transaction) }
         answering(call) {
             let request = try message.withUnsafeBytes { bytes throws(WireError) in try TxnRequest(decoding: bytes) }
+            if Caller(call.metadata).token == nil, let reply = leased?.response(to: request) {
+                return call.respond(reply)
+            }
             write(.txn, call, .txn(request), request.writtenKeys, .transaction)
         }
     }
@@ -204,7 +206,7 @@ final class KeyValueCalls: @unchecked Sendable {
 
     /// Ensures that a client reads its own writes.
     private func note(_ keys: [WatchedKeys], at revision: Int) {
-        _ = isInOrder(revision)
+        floor = floor.map { max($0, revision) }
         reads.cache.note(revision: Int64(revision))
         for keys in keys { reads.cache.wrote(keyspace?.full(keys) ?? keys, at: Int64(revision)) }
     }

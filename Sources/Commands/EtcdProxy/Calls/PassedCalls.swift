@@ -52,15 +52,16 @@ final class PassedCalls: @unchecked Sendable {
     /// memory is `granted`. Waiting in flow control would take the member's memory for a connection that all clients share.
     func ask(
         _ method: EtcdMethod, _ call: UnaryCall, _ caller: Caller, _ message: [UInt8],
-        granted: SharedBudget.Claim? = nil,
+        tour: Tour? = nil, granted: SharedBudget.Claim? = nil,
         _ answer: @escaping ([UInt8]) throws -> Void
     ) {
         if let refusal = refusal(ofSending: message) { return call.fail(refusal) }
         let isRepeatable = Self.repeatable.contains(method)
         var claim = granted
         weak var inFlight: UpstreamCall?
-        let forwarded = upstream.call(method, message, as: caller, isRepeatable: isRepeatable, deadline: call.deadline)
-        {
+        let forwarded = upstream.call(
+            method, message, as: caller, isRepeatable: isRepeatable, deadline: call.deadline, tour: tour
+        ) {
             [self] length in
             if let claim { return claim.resize(to: length) }
             guard length > Self.smallResponse else { return }
@@ -71,7 +72,9 @@ final class PassedCalls: @unchecked Sendable {
                 return claim = budget.adopt(length, for: call.connectionNumber)
             }
             inFlight?.cancel()
-            call.wait(for: length, of: budget) { [self] in ask(method, call, caller, message, granted: $0, answer) }
+            call.wait(for: length, of: budget) { [self] in
+                ask(method, call, caller, message, tour: tour, granted: $0, answer)
+            }
         } _: { [limits] result in
             do {
                 let reply = try result.get()

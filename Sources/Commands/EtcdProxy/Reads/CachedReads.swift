@@ -51,10 +51,9 @@ final class CachedReads {
     /// Counts a cacheable read that goes to a member.
     func noteMiss() { metrics.cacheMisses.add(1) }
 
-    func note(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) -> ResponseCache.Verdict
-    {
-        defer { metrics.cachedResponses.set(cache.count) }
-        return cache.note(reply, to: request, about: keys, revision: revision, now: now)
+    func note(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) {
+        cache.note(reply, to: request, about: keys, revision: revision, now: now)
+        metrics.cachedResponses.set(cache.count)
     }
 
     /// Follows the changes of some keys.

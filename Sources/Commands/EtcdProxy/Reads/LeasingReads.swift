@@ -1,3 +1,4 @@
+import EtcdApplier
 import EtcdClient
 import EtcdMessages
 import EtcdRPC
@@ -18,30 +19,77 @@ final class LeasingReads: Sendable {
         cache = etcd.leasingCache(prefix)
     }
 
+    func prepare() { cache.prepare() }
+
     /// An empty replacement, which owns no keys.
     func withoutOwnedKeys() -> LeasingReads { LeasingReads(etcd, prefix: prefix) }
 
     /// Responds to `call` if the request is for the current value of a single key.
     func answer(_ call: UnaryCall, _ request: RangeRequest) -> Bool {
-        var plain = RangeRequest(key: request.key)
-        plain.sortOrder = request.sortOrder
-        plain.sortTarget = request.sortTarget
-        plain.limit = request.limit
-        guard request == plain, !request.key.isEmpty else { return false }
+        guard Self.isOfOneKey(request) else { return false }
+        if let (pair, header) = cache.withCached({ $0(Etcd.Bytes(request.key)) }) {
+            call.respond(EncodedHeader(header).field + Self.response(to: request, pair))
+            return true
+        }
+        // Acquiring a key takes a quorum.
+        guard !request.serializable else { return false }
         run(call) { [cache] in
             let (pair, header) = try await cache.find(Etcd.Bytes(request.key))
-            var writer = WireWriter()
-            if let pair {
-                writer.alwaysBytes(2, pair.encoded)
-                writer.int64(4, 1)
-            }
-            return (writer.bytes, header)
+            return (Self.response(to: request, pair), header)
         } finish: { reply, _ in
             reply
         } failed: {
             call.fail($0)
         }
         return true
+    }
+
+    /// The response to a transaction that, as things stand, only compares and reads cached keys; nil for any other.
+    func response(to request: TxnRequest) -> [UInt8]? {
+        cache.withCached { cached in
+            var headers: [Etcd.ResponseHeader] = []
+            var succeeded = true
+            for compare in request.compare {
+                guard compare.rangeEnd.isEmpty, let (pair, header) = cached(Etcd.Bytes(compare.key)) else { return nil }
+                headers.append(header)
+                let holds = (pair?.encoded ?? []).withUnsafeBytes { try? compare.holds(for: KeyValueView($0)) }
+                // No comparison with the value of a missing key holds.
+                if holds != true || pair == nil && compare.target == .value { succeeded = false }
+            }
+            var writer = WireWriter()
+            writer.bool(2, succeeded)
+            for operation in succeeded ? request.success : request.failure {
+                guard case .range(let read) = operation, Self.isOfOneKey(read),
+                    let (pair, header) = cached(Etcd.Bytes(read.key))
+                else { return nil }
+                headers.append(header)
+                var result = WireWriter()
+                result.alwaysBytes(1, EncodedHeader(header).field + Self.response(to: read, pair))
+                writer.alwaysBytes(3, result.bytes)
+            }
+            return headers.max { $0.revision < $1.revision }.map { EncodedHeader($0).field + writer.bytes }
+        }
+    }
+
+    private static func isOfOneKey(_ request: RangeRequest) -> Bool {
+        !request.key.isEmpty && request.rangeEnd.isEmpty && request.revision <= 0
+    }
+
+    /// Without its header.
+    private static func response(to request: RangeRequest, _ pair: Etcd.KeyValue?) -> [UInt8] {
+        guard var pair else { return [] }
+        func admits(_ revision: Int, _ least: Int64, _ most: Int64) -> Bool {
+            revision >= least && (most == 0 || revision <= most)
+        }
+        var writer = WireWriter()
+        if request.keysOnly { pair.value = "" }
+        if !request.countOnly, admits(pair.modRevision, request.minModRevision, request.maxModRevision),
+            admits(pair.createRevision, request.minCreateRevision, request.maxCreateRevision)
+        {
+            writer.alwaysBytes(2, pair.encoded)
+        }
+        writer.int64(4, 1)
+        return writer.bytes
     }
 
     /// Writes, then responds to `call` with `finish` applied to the response and its revision, or calls `failed`. Both
@@ -52,7 +100,7 @@ final class LeasingReads: Sendable {
         failed: @escaping @Sendable (Status) -> Void
     ) {
         run(call) { [cache] in
-            let ranges = keys.map { Etcd.KeyRange(key: $0.key, rangeEnd: $0.rangeEnd) }
+            let ranges = Set(keys).map { Etcd.KeyRange(key: $0.key, rangeEnd: $0.rangeEnd) }
             return try await cache.perform(operation, writing: ranges)
         } finish: {
             try finish($0, $1)

@@ -20,13 +20,6 @@ final class ResponseCache {
         static let age: Int64 = 60_000
     }
 
-    /// Whether a response is fresh enough.
-    enum Verdict {
-        case good
-        /// The member lags behind what the proxy's clients may have seen. Try another one.
-        case outdated
-    }
-
     private struct Entry {
         var bytes: [UInt8]
         var keys: WatchedKeys
@@ -77,13 +70,16 @@ final class ResponseCache {
         return now - answer.time < Limit.age ? answer.bytes : nil
     }
 
+    /// Below this revision, a member lags behind what the proxy's clients may have seen of `keys`.
+    func floor(of keys: WatchedKeys) -> Int64 { followed[keys]?.floor ?? 0 }
+
     /// Records a member's response to a read of `keys` at `revision`.
     func note(
         _ bytes: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64, now: Int64
-    ) -> Verdict {
+    ) {
         note(revision: revision)
         // An empty range cannot be watched.
-        guard !keys.isEmpty else { return .good }
+        guard !keys.isEmpty else { return }
         guard let known = followed[keys] else {
             if readOnce.remove(keys) == nil {
                 if readOnce.count >= Limit.answers { readOnce = [] }
@@ -91,16 +87,15 @@ final class ResponseCache {
             } else {
                 begin(keys)
             }
-            return .good
+            return
         }
-        guard revision >= known.floor else { return .outdated }
+        guard revision >= known.floor else { return }
         // A member that lags must not undo what this response shows.
         followed[keys]?.floor = revision
-        guard known.isWatched, bytes.count <= Limit.answer else { return .good }
+        guard known.isWatched, bytes.count <= Limit.answer else { return }
         forget(request)
         followed[keys]?.requests.insert(request)
         insert(Entry(bytes: bytes, keys: keys, revision: revision, time: now), for: request)
-        return .good
     }
 
     private func insert(_ answer: Entry, for request: [UInt8]) {

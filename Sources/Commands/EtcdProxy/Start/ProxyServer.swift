@@ -38,6 +38,7 @@ final class ProxyServer: Sendable {
         let leased =
             settings.leasingPrefix.isEmpty
             ? nil : LeasingReads(upstream.leasing.namespace(settings.namespace), prefix: settings.leasingPrefix)
+        leased?.prepare()
         let lanes = Lanes(upstream, keyspace, metrics)
         let tables: [[String: Method]] = [
             keyspace.map { NamespaceCalls(calls, $0).methods } ?? [:],

@@ -63,7 +63,7 @@ final class Upstream: @unchecked Sendable {
     @discardableResult
     func call(
         _ method: EtcdMethod, _ request: [UInt8], as caller: Caller, isRepeatable: Bool,
-        deadline: NIODeadline? = nil, arriving: ((Int) -> Void)? = nil,
+        deadline: NIODeadline? = nil, tour: Tour? = nil, arriving: ((Int) -> Void)? = nil,
         _ completion: @escaping (Result<[UInt8], any Error>) -> Void
     ) -> UpstreamCall {
         let call = UpstreamCall(completion)
@@ -71,7 +71,7 @@ final class Upstream: @unchecked Sendable {
             let slot = try calls.take()
             call.forwarded = slot.forwarder.call(
                 method, request, fields: caller.fields, isRepeatable: isRepeatable, deadline: deadline,
-                arriving: arriving
+                tour: tour, arriving: arriving
             ) { [self] result in
                 var code = Status.Code.ok
                 if case .failure(let error) = result { code = Status(error).code }
