@@ -179,6 +179,21 @@ def test_ordered_reads_of_many_callers_all_find_a_member_that_is_ahead(cluster_w
     assert all(in_parallel(20, work))
 
 
+@pytest.mark.parametrize("is_direct", (True, False))
+def test_a_compaction_takes_no_events_that_etcd_would_have_buffered(member, proxy, is_direct):
+    client = Client((member if is_direct else proxy).endpoint)
+    responses = client.method("Watch.Watch")(iter([api().messages.WatchRequest(create_request={"key": b"k"})]), timeout=60)
+    assert next(responses).created
+    revisions = [member.ask("KV.Put", key=b"k", value=bytes(500_000)).header.revision for _ in range(125)]
+    member.ask("KV.Compact", revision=revisions[-1])
+    seen = []
+    while len(seen) < len(revisions):
+        response = next(responses)
+        assert not response.canceled
+        seen += [event.kv.mod_revision for event in response.events]
+    assert seen == revisions
+
+
 def test_streamed_responses_wait_their_turn(member, proxy):
     client = Client(proxy.endpoint)
     client.call("KV.Put", key=b"k")
@@ -283,7 +298,7 @@ def test_a_slow_reader_that_lost_its_permission_is_told(member, proxy):
     request = api().messages.WatchRequest(create_request={"key": b"a"})
     responses = calls.client("anna").method("Watch.Watch")(iter([request]), timeout=60)
     assert next(responses).created
-    for _ in range(60):
+    for _ in range(650):
         assert calls.quiet("root", "KV.Put", key=b"a", value=bytes(500_000)).header.revision > 0
     calls.quiet("root", "Auth.RoleRevokePermission", role="role-anna", key=b"a")
     with pytest.raises(grpc.RpcError) as end:

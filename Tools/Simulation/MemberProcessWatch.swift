@@ -35,6 +35,7 @@ struct WatchWork {
         // Small, so that streams are set aside, responses split and scans shared in a short run.
         options.streamByteLimit = 2_048
         options.sharedByteLimit = 6_000
+        (options.backlogResponses, options.backlogByteLimit) = (3, 4_000)
         options.crowdByteLimit = 3_000
         options.responseByteLimit = 512
         options.fragmentBytes = 300

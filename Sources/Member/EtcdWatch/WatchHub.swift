@@ -19,6 +19,7 @@ package final class WatchHub {
     private(set) var pendingBytes = 0
     /// The streams that have some of those.
     private var busyStreams = 0
+    var backlogMemory = BacklogMemory()
     var freeStreams: [Int32] = []
     var streamSlots: [WatchStreamID: Int32] = [:]
     /// The synced watchers' index, those of the scans, and spare ones.
@@ -95,12 +96,12 @@ package final class WatchHub {
         }
         var last = currentRevision
         for change in changes[start...] {
-            if change.revision != last, isBatchFull { flush(revision: last, history: history) }
+            if change.revision != last, isBatchFull { flush(revision: last, history: history, isSynced: true) }
             last = change.revision
             match(change, index: syncedIndex, history: history)
         }
         currentRevision = revision
-        flush(revision: revision, history: history)
+        flush(revision: revision, history: history, isSynced: true)
         reportAwaitedProgress()
     }
 
@@ -134,8 +135,8 @@ package final class WatchHub {
     var isBatchFull: Bool { batch.byteCount + batch.previousBytes > options.responseByteLimit }
 
     /// Whether a stream takes events of `revision` now.
-    private func hasRoom(on stream: Int32, for revision: Int64) -> Bool {
-        guard !streams[Int(stream)].isHeld else { return false }
+    private func hasRoom(on stream: Int32, for revision: Int64, isSynced: Bool) -> Bool {
+        guard !streams[Int(stream)].isHeld, isSynced || !streams[Int(stream)].isFull else { return false }
         return currentRevision - revision <= options.recentRevisions || streams[Int(stream)].watchers.count == 1
             || streams[Int(stream)].pendingBytes <= allowance
     }
@@ -152,7 +153,7 @@ package final class WatchHub {
             while slot >= 0 {
                 let next = table[slot].nextSame
                 if table[slot].needed <= change.revision, !table[slot].traits.contains(unwanted) {
-                    if !hasRoom(on: table[slot].stream, for: change.revision) {
+                    if !hasRoom(on: table[slot].stream, for: change.revision, isSynced: index == syncedIndex) {
                         setAside(slot, needed: change.revision)
                     } else {
                         if event < 0 { event = batch.append(change) }
@@ -169,14 +170,14 @@ package final class WatchHub {
     }
 
     /// Delivers the batch. A watcher whose stream is full by the time of its turn is set aside instead.
-    func flush(revision: Int64, history: any WatchHistory) {
+    func flush(revision: Int64, history: any WatchHistory, isSynced: Bool = false) {
         guard !batch.touched.isEmpty else { return }
         let header = headers.header(revision: revision)
         var lastHead: (watchID: Int64, bytes: [UInt8]) = (0, ResponseHead(watchID: 0).encoded(header: header))
         for slot in batch.touched {
             let stream = table[slot].stream
             let first = batch.firstRevision(of: slot, in: table)
-            guard hasRoom(on: stream, for: first) else {
+            guard hasRoom(on: stream, for: first, isSynced: isSynced) else {
                 setAside(slot, needed: first)
                 continue
             }
@@ -191,6 +192,11 @@ package final class WatchHub {
                 continue
             }
             if let (changes, bytes) = batch.coldChanges(of: slot, in: table), let id = streams[Int(stream)].id {
+                // In the backlog it would keep its view of the store.
+                guard !streams[Int(stream)].isFull else {
+                    setAside(slot, needed: first)
+                    continue
+                }
                 var delivery = WatchDelivery(
                     stream: id, watchID: watchID, eventCount: changes.count, head: lastHead.bytes, body: [])
                 (delivery.cold, delivery.coldBytes) = (ColdEvents(changes: changes, history: history), bytes)
@@ -224,13 +230,37 @@ package final class WatchHub {
     }
 
     func send(_ delivery: WatchDelivery, on stream: Int32) {
-        output.append(delivery)
         eventsSent += UInt64(delivery.eventCount)
-        setPendingBytes(streams[Int(stream)].pendingBytes + delivery.charge, of: stream)
-        let pending = streams[Int(stream)].pendingBytes
-        if pending > options.sharedByteLimit - pendingBytes, pending > allowance {
+        if streams[Int(stream)].isFull {
+            streams[Int(stream)].backlog.append(delivery)
+            backlogMemory.add(delivery)
+        } else {
+            emit(delivery, on: stream)
+        }
+        if streams[Int(stream)].isFull,
+            streams[Int(stream)].backlog.count >= options.backlogResponses
+                || backlogMemory.bytes >= options.backlogByteLimit
+        {
             streams[Int(stream)].isBlocked = true
         }
+    }
+
+    private func emit(_ delivery: WatchDelivery, on stream: Int32) {
+        output.append(delivery)
+        setPendingBytes(streams[Int(stream)].pendingBytes + delivery.charge, of: stream)
+        let pending = streams[Int(stream)].pendingBytes
+        streams[Int(stream)].isFull = pending > options.sharedByteLimit - pendingBytes && pending > allowance
+    }
+
+    /// Sends the backlog of a stream that has room again. Returns whether room is left.
+    func drainBacklog(of stream: Int32) -> Bool {
+        streams[Int(stream)].isFull = false
+        while !streams[Int(stream)].isFull, !streams[Int(stream)].backlog.isEmpty {
+            let delivery = streams[Int(stream)].backlog.removeFirst()
+            backlogMemory.remove(delivery)
+            emit(delivery, on: stream)
+        }
+        return !streams[Int(stream)].isFull
     }
 
     /// What a stream may have unwritten whatever the others have.

@@ -24,6 +24,7 @@ extension WatchHub {
         if streams[Int(slot)].unfinished != nil { endResponse(on: slot) }
         for watcher in streams[Int(slot)].watchers.values.sorted() { drop(watcher) }
         setPendingBytes(0, of: slot)
+        for delivery in streams[Int(slot)].backlog { backlogMemory.remove(delivery) }
         streams[Int(slot)] = WatchStream()
         freeStreams.append(slot)
     }
@@ -150,7 +151,7 @@ extension WatchHub {
         guard let stream = streamSlots[id] else { return }
         let pending = max(0, streams[Int(stream)].pendingBytes - max(0, bytes))
         setPendingBytes(pending, of: stream)
-        guard pending <= allowance / 2 else { return }
+        guard pending <= allowance / 2, drainBacklog(of: stream) else { return }
         let wasBlocked = exchange(&streams[Int(stream)].isBlocked, with: false)
         if streams[Int(stream)].unfinished != nil {
             if wasBlocked { continuing.append(stream) }
@@ -184,7 +185,7 @@ extension WatchHub {
     /// Whether responses on the stream wait for its client to read. Until it does, no more of its requests should be
     /// taken.
     package func isHolding(_ id: WatchStreamID) -> Bool {
-        streamSlots[id].map { !streams[Int($0)].held.isEmpty } ?? false
+        streamSlots[id].map { !streams[Int($0)].held.isEmpty || !streams[Int($0)].backlog.isEmpty } ?? false
     }
 
     /// Answers a progress request once nothing prevents it any more.

@@ -8,7 +8,10 @@ struct WatchStream {
     var nextID: Int64 = 0
     /// The bytes delivered and not yet reported as written.
     var pendingBytes = 0
-    /// Whether more than the limit is pending; its watchers are set aside as events come up for them.
+    /// Whether more than the limit is pending. Further responses wait in the backlog.
+    var isFull = false
+    var backlog: [WatchDelivery] = []
+    /// Whether the backlog has no room either; its watchers are set aside as events come up for them.
     var isBlocked = false
     /// The watchers that wait for the stream to become writable.
     var setAside = WatcherList()

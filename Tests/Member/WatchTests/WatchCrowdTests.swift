@@ -33,6 +33,37 @@ import Testing
         #expect(events == 500 * count)
     }
 
+    /// They read nothing until 100 puts are compacted. The second time shows that the memory was given back.
+    @Test(arguments: [1, 50], [true, false])
+    func aCompactionTakesNothingThatFitsTheBacklog(count: Int, fits: Bool) throws {
+        var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
+        (options.streamByteLimit, options.backlogResponses) = (1_000, 128)
+        options.backlogByteLimit = fits ? 2_500_000 : 500_000
+        let hub = WatchHub(options: options, currentRevision: 1)
+        for stream in 0..<UInt64(count) {
+            hub.openStream(WatchStreamID(stream))
+            hub.create(WatchCreate(key: [0x6b], rangeEnd: []), on: WatchStreamID(stream))
+        }
+        var events = 0
+        for _ in 0..<2 {
+            for _ in 0..<100 {
+                store.apply([("k", String(repeating: "v", count: 10_000))])
+                hub.commit(
+                    revision: store.currentRevision, changes: store.posted(after: hub.currentRevision), history: store)
+            }
+            store.compact(at: store.currentRevision)
+            while hub.outputCount > 0 {
+                for delivery in hub.drainOutput() {
+                    events += delivery.eventCount
+                    hub.streamWritten(delivery.stream, bytes: delivery.charge)
+                }
+                try hub.catchUpStep(history: store)
+            }
+        }
+        #expect(fits ? events == 200 * count : events < 60 * count)
+        #expect(hub.watcherCount == (fits ? count : 0))
+    }
+
     /// The client reads one round's worth at a time. Beside the replays it has a watch that is synced, and later adds one that
     /// begins `behind` revisions ago.
     @Test(arguments: [1, 20], [3, 150] as [Int64])

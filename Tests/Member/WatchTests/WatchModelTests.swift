@@ -61,6 +61,8 @@ private struct WatchSchedule {
         options.maximumScans = [1, 2, 8].randomElement(using: &random) ?? 1
         options.sharedByteLimit = [0, 0, 2_000].randomElement(using: &random) ?? 0
         options.recentRevisions = [0, 5, 1_000].randomElement(using: &random) ?? 0
+        options.backlogResponses = [0, 2, 128].randomElement(using: &random) ?? 0
+        options.backlogByteLimit = [1_000, 1 << 20].randomElement(using: &random) ?? 0
         self.options = options
         hub = WatchHub(options: options, currentRevision: 1)
     }

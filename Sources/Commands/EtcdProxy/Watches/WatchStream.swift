@@ -9,6 +9,8 @@ import EtcdWireFormat
 final class WatchStream: StreamHandler, WatchClient {
     /// How many bytes may be buffered for the client before its watches are paused.
     private static let pendingLimit = 4 << 20
+    /// Beyond that, a watch that is up to date gets as many responses as etcd's proxy buffers: a compaction cancels a paused one.
+    private static let backlogLimit = (responses: 1_024, bytes: 256 << 20)
     /// The fragment size, for clients that accept fragments: gRPC clients' receive limit, less a margin.
     private static let fragmentBytes = 2 << 20
     /// Responses up to this size are batched into one write.
@@ -43,6 +45,8 @@ final class WatchStream: StreamHandler, WatchClient {
     /// Small responses with their prefixes, until ``flush()``.
     private var packed = WireWriter()
     private var packedCount = 0
+    /// The responses that were sent since the buffer is full.
+    private var backlog = 0
 
     init(_ call: StreamCall, _ lane: WatchLane, _ share: ClientShare) {
         self.call = call
@@ -187,7 +191,13 @@ final class WatchStream: StreamHandler, WatchClient {
     // MARK: Responses
 
     func send(_ events: EncodedEvents, _ header: EncodedHeader, to watch: ClientWatch) -> Bool {
-        guard !isOver, call.pendingBytes + packed.bytes.count < Self.pendingLimit else { return false }
+        guard !isOver else { return false }
+        let pending = call.pendingBytes + packed.bytes.count
+        backlog = pending < Self.pendingLimit ? 0 : backlog + 1
+        guard
+            backlog == 0
+                || watch.isPresent && backlog <= Self.backlogLimit.responses && pending < Self.backlogLimit.bytes
+        else { return false }
         self.header = header
         guard events.bytes.count > Self.smallBytes else {
             if packed.bytes.isEmpty { lane.flushLater(self) }

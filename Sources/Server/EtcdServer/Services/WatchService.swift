@@ -12,6 +12,8 @@ import Synchronization
 final class WatchService: Sendable {
     /// ``WatchOptions/sharedByteLimit``. Half of it is a burst of 300 values of 100 KB, or some seconds of a long link.
     static let unwrittenLimit = 64 << 20
+    /// ``WatchOptions/backlogResponses``, as in etcd.
+    static let backlogResponses = 128
 
     private let watch: WatchThread
     private let publisher: StorePublisher

@@ -61,6 +61,7 @@ final class MemberThreads {
         var options = WatchOptions(clusterID: opened.clusterID, memberID: opened.memberID)
         options.fragmentBytes = fragmentBytes
         options.sharedByteLimit = WatchService.unwrittenLimit
+        options.backlogResponses = WatchService.backlogResponses
         others = [
             log.start(opened.log), backend.start(work),
             watch.start(options, progressEvery: configuration.watchProgressMilliseconds),
