@@ -234,11 +234,10 @@ package struct HistoryFile: Sendable {
             (record.confirmedRevision, record.isExchanged) = (nil, true)
             try? write(record)
         } else if isNewFile {
+            let wasExchanged = record.isExchanged
             record.confirmedRevision = backend.consistentIndex == 0 ? 0 : nil
-            if record.isExchanged, isOwnFile == true {
-                record.isExchanged = false
-                try? write(record)
-            }
+            if isOwnFile == true { record.isExchanged = false }
+            if record.isExchanged != wasExchanged { try? write(record) }
         }
         return continuing(record, log)
     }
