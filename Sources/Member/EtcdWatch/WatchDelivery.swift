@@ -11,6 +11,8 @@ package struct WatchDelivery: Sendable {
     /// The response's events; one array shared by all watchers that were sent the same ones.
     package var body: [UInt8]
 
+    /// Whether it has events, and is no fragment.
+    var hasWholeEvents = false
     /// The events that ``ColdRead`` has yet to make the body of, and no less than the length of that.
     var cold: ColdEvents?
     var coldBytes = 0

@@ -96,12 +96,12 @@ package final class WatchHub {
         }
         var last = currentRevision
         for change in changes[start...] {
-            if change.revision != last, isBatchFull { flush(revision: last, history: history, isSynced: true) }
+            if change.revision != last, isBatchFull { flush(revision: last, history: history) }
             last = change.revision
             match(change, index: syncedIndex, history: history)
         }
         currentRevision = revision
-        flush(revision: revision, history: history, isSynced: true)
+        flush(revision: revision, history: history)
         reportAwaitedProgress()
     }
 
@@ -135,10 +135,11 @@ package final class WatchHub {
     var isBatchFull: Bool { batch.byteCount + batch.previousBytes > options.responseByteLimit }
 
     /// Whether a stream takes events of `revision` now.
-    private func hasRoom(on stream: Int32, for revision: Int64, isSynced: Bool) -> Bool {
-        guard !streams[Int(stream)].isHeld, isSynced || !streams[Int(stream)].isFull else { return false }
-        return currentRevision - revision <= options.recentRevisions || streams[Int(stream)].watchers.count == 1
-            || streams[Int(stream)].pendingBytes <= allowance
+    private func hasRoom(on stream: Int32, for revision: Int64) -> Bool {
+        guard !streams[Int(stream)].isHeld else { return false }
+        guard currentRevision - revision > options.recentRevisions else { return true }
+        return !streams[Int(stream)].isFull
+            && (streams[Int(stream)].watchers.count == 1 || streams[Int(stream)].pendingBytes <= allowance)
     }
 
     /// Adds `change` to the batch for every watcher of an index that it concerns.
@@ -153,7 +154,7 @@ package final class WatchHub {
             while slot >= 0 {
                 let next = table[slot].nextSame
                 if table[slot].needed <= change.revision, !table[slot].traits.contains(unwanted) {
-                    if !hasRoom(on: table[slot].stream, for: change.revision, isSynced: index == syncedIndex) {
+                    if !hasRoom(on: table[slot].stream, for: change.revision) {
                         setAside(slot, needed: change.revision)
                     } else {
                         if event < 0 { event = batch.append(change) }
@@ -170,14 +171,14 @@ package final class WatchHub {
     }
 
     /// Delivers the batch. A watcher whose stream is full by the time of its turn is set aside instead.
-    func flush(revision: Int64, history: any WatchHistory, isSynced: Bool = false) {
+    func flush(revision: Int64, history: any WatchHistory) {
         guard !batch.touched.isEmpty else { return }
         let header = headers.header(revision: revision)
         var lastHead: (watchID: Int64, bytes: [UInt8]) = (0, ResponseHead(watchID: 0).encoded(header: header))
         for slot in batch.touched {
             let stream = table[slot].stream
             let first = batch.firstRevision(of: slot, in: table)
-            guard hasRoom(on: stream, for: first, isSynced: isSynced) else {
+            guard hasRoom(on: stream, for: first) else {
                 setAside(slot, needed: first)
                 continue
             }
@@ -204,15 +205,18 @@ package final class WatchHub {
                 continue
             }
             let (bytes, eventCount) = batch.body(of: slot, in: table, history: history)
-            queue(stream, watchID, head: lastHead.bytes, body: bytes, eventCount: eventCount)
+            queue(stream, watchID, head: lastHead.bytes, body: bytes, eventCount: eventCount, isWhole: true)
         }
         batch.removeAll(in: &table)
     }
 
     /// Puts a response into the output and counts it against its stream's limit.
-    func queue(_ stream: Int32, _ watchID: Int64, head: [UInt8], body: [UInt8] = [], eventCount: Int = 0) {
+    func queue(
+        _ stream: Int32, _ watchID: Int64, head: [UInt8], body: [UInt8] = [], eventCount: Int = 0, isWhole: Bool = false
+    ) {
         guard let id = streams[Int(stream)].id else { return }
-        let delivery = WatchDelivery(stream: id, watchID: watchID, eventCount: eventCount, head: head, body: body)
+        let delivery = WatchDelivery(
+            stream: id, watchID: watchID, eventCount: eventCount, head: head, body: body, hasWholeEvents: isWhole)
         send(delivery, on: stream)
     }
 
@@ -222,11 +226,23 @@ package final class WatchHub {
         let header = headers.header(revision: revision ?? currentRevision)
         let delivery = WatchDelivery(
             stream: id, watchID: head.watchID, eventCount: 0, head: head.encoded(header: header), body: [])
+        if head.created, passEvents(with: delivery, on: stream) { return }
         guard !streams[Int(stream)].isHeld, streams[Int(stream)].held.isEmpty else {
             let place = goesFirst ? 0 : streams[Int(stream)].held.count
             return streams[Int(stream)].held.insert(delivery, at: place)
         }
         send(delivery, on: stream)
+    }
+
+    /// Puts `delivery` ahead of the other watchers' events at the end of the backlog, as in etcd. As many responses may pass as wait.
+    private func passEvents(with delivery: WatchDelivery, on stream: Int32) -> Bool {
+        let backlog = streams[Int(stream)].backlog
+        guard backlog.last?.hasWholeEvents == true, backlog.count < 2 * options.backlogResponses,
+            streams[Int(stream)].held.isEmpty
+        else { return false }
+        streams[Int(stream)].backlog.insert(delivery, at: (backlog.lastIndex { !$0.hasWholeEvents } ?? -1) + 1)
+        backlogMemory.add(delivery)
+        return true
     }
 
     func send(_ delivery: WatchDelivery, on stream: Int32) {
@@ -237,8 +253,9 @@ package final class WatchHub {
         } else {
             emit(delivery, on: stream)
         }
+        // A watcher that is set aside continues when the backlog is empty, so the others must let that happen.
         if streams[Int(stream)].isFull,
-            streams[Int(stream)].backlog.count >= options.backlogResponses
+            streams[Int(stream)].setAside.count > 0 || streams[Int(stream)].backlog.count >= options.backlogResponses
                 || backlogMemory.bytes >= options.backlogByteLimit
         {
             streams[Int(stream)].isBlocked = true

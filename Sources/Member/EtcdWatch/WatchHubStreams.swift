@@ -185,7 +185,7 @@ extension WatchHub {
     /// Whether responses on the stream wait for its client to read. Until it does, no more of its requests should be
     /// taken.
     package func isHolding(_ id: WatchStreamID) -> Bool {
-        streamSlots[id].map { !streams[Int($0)].held.isEmpty || !streams[Int($0)].backlog.isEmpty } ?? false
+        streamSlots[id].map { !streams[Int($0)].held.isEmpty } ?? false
     }
 
     /// Answers a progress request once nothing prevents it any more.

@@ -64,6 +64,32 @@ import Testing
         #expect(hub.watcherCount == (fits ? count : 0))
     }
 
+    /// The client reads little faster than events come, so the backlog would take 180 rounds to empty.
+    @Test(arguments: [0, 1_000] as [Int64])
+    func aStandingBacklogStarvesNoNewWatcher(recentRevisions: Int64) throws {
+        var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
+        (options.streamByteLimit, options.backlogResponses, options.recentRevisions) = (500, 128, recentRevisions)
+        store.apply([("q", "v")])
+        let (hub, stream) = (WatchHub(options: options, currentRevision: 2), WatchStreamID(0))
+        hub.openStream(stream)
+        hub.create(WatchCreate(key: [0x6b], rangeEnd: []), on: stream)
+        var rounds: [Int] = []
+        for round in 0..<100 {
+            if round % 10 != 9 { store.apply([("k", String(repeating: "v", count: 1_000))]) }
+            hub.commit(
+                revision: store.currentRevision, changes: store.posted(after: hub.currentRevision), history: store)
+            guard round >= 20 else { continue }
+            var late = WatchCreate(key: [0x71], rangeEnd: [])
+            late.startRevision = 2
+            if round == 20 { hub.create(late, on: stream) }
+            try hub.catchUpStep(history: store)
+            let deliveries = hub.drainOutput()
+            rounds += deliveries.filter { $0.watchID == 1 }.map { _ in round }
+            hub.streamWritten(stream, bytes: deliveries.reduce(0) { $0 + $1.charge })
+        }
+        #expect(rounds.count == 2 && rounds.first == 21)
+    }
+
     /// The client reads one round's worth at a time. Beside the replays it has a watch that is synced, and later adds one that
     /// begins `behind` revisions ago.
     @Test(arguments: [1, 20], [3, 150] as [Int64])

@@ -179,6 +179,7 @@ private struct WatchSchedule {
         if hub.slowWatcherCount == 0 {
             // The hub may have ended a watch whose client has yet to hear of it.
             for name in watchers.keys where !hub.isHolding(WatchStreamID(name.stream)) {
+                if options.backlogResponses > 0, stalled.contains(name.stream) { continue }
                 try check(name, through: hub.currentRevision, "no watcher is slow")
             }
         }

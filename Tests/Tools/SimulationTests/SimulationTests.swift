@@ -1,3 +1,4 @@
+import EtcdDataDirectory
 import EtcdDisk
 import Testing
 
@@ -19,6 +20,26 @@ import Testing
         settings.hasOperator = true
         let report = try Simulation(seed: seed, settings: settings).run()
         #expect(report.violation == nil, "seed \(seed): \(report.last.joined(separator: "\n"))")
+    }
+
+    /// Its repair goes by the files, not by what the member knew.
+    @Test(arguments: [false, true])
+    func aDatabaseThatIsRebuiltFromTheLogIsRecordedAsTheMembersOwn(isRemoved: Bool) throws {
+        let world = try World(seed: 1, settings: SimulationSettings(), trace: nil)
+        let machine = world.members[0]
+        let paths = MemberPaths(machine.configuration)
+        machine.start()
+        world.simulator.run(until: 1_000_000)
+        machine.kill()
+        if isRemoved {
+            try machine.disk.remove(paths.database)
+        } else {
+            try machine.disk.open(paths.database, .write).truncate(to: 0)
+        }
+        machine.mayLackChecksums = true
+        machine.start()
+        #expect(machine.isRunning)
+        #expect(HistoryFile(beside: paths.snapshots, on: machine.disk).read()?.isExchanged == false)
     }
 
     /// A process that is killed while it defragments asks the disk for a few things more, and then the power goes.

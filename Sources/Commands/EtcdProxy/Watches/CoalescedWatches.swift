@@ -49,8 +49,6 @@ final class ClientWatch {
 
     /// Whether events reach it: it was added, and its client keeps up.
     var isFollowing: Bool { source != nil }
-    /// Whether those are new events, and no replay.
-    var isPresent: Bool { source?.isPresent == true }
 }
 
 /// Receives the responses for a ``ClientWatch``.

@@ -9,7 +9,7 @@ import EtcdWireFormat
 final class WatchStream: StreamHandler, WatchClient {
     /// How many bytes may be buffered for the client before its watches are paused.
     private static let pendingLimit = 4 << 20
-    /// Beyond that, a watch that is up to date gets as many responses as etcd's proxy buffers: a compaction cancels a paused one.
+    /// Beyond that, a stream takes as many responses as etcd's proxy buffers: a compaction cancels a paused watch.
     private static let backlogLimit = (responses: 1_024, bytes: 256 << 20)
     /// The fragment size, for clients that accept fragments: gRPC clients' receive limit, less a margin.
     private static let fragmentBytes = 2 << 20
@@ -68,7 +68,8 @@ final class WatchStream: StreamHandler, WatchClient {
         case .progressRequest: take { [unowned self] in lane.requestProgress(self) }
         case nil: break
         }
-        if !isOver, steps.count >= Self.waitingLimit || !call.isWritable { call.pauseReading() }
+        countResponse()
+        if !isOver, steps.count >= Self.waitingLimit || !hasRoom { call.pauseReading() }
     }
 
     private func take(_ act: @escaping () -> Void) {
@@ -85,7 +86,7 @@ final class WatchStream: StreamHandler, WatchClient {
             act()
         }
         steps.removeFirst(min(done, steps.count))
-        if !isOver, steps.count < Self.waitingLimit, call.isWritable { call.resumeReading() }
+        if !isOver, steps.count < Self.waitingLimit, hasRoom { call.resumeReading() }
     }
 
     private func create(_ request: Etcdserverpb_WatchCreateRequest) {
@@ -190,14 +191,18 @@ final class WatchStream: StreamHandler, WatchClient {
 
     // MARK: Responses
 
+    private var pendingBytes: Int { call.pendingBytes + packed.bytes.count }
+
+    private var hasRoom: Bool {
+        pendingBytes < Self.pendingLimit
+            || backlog <= Self.backlogLimit.responses && pendingBytes < Self.backlogLimit.bytes
+    }
+
+    private func countResponse() { backlog = pendingBytes < Self.pendingLimit ? 0 : backlog + 1 }
+
     func send(_ events: EncodedEvents, _ header: EncodedHeader, to watch: ClientWatch) -> Bool {
-        guard !isOver else { return false }
-        let pending = call.pendingBytes + packed.bytes.count
-        backlog = pending < Self.pendingLimit ? 0 : backlog + 1
-        guard
-            backlog == 0
-                || watch.isPresent && backlog <= Self.backlogLimit.responses && pending < Self.backlogLimit.bytes
-        else { return false }
+        countResponse()
+        guard !isOver, hasRoom else { return false }
         self.header = header
         guard events.bytes.count > Self.smallBytes else {
             if packed.bytes.isEmpty { lane.flushLater(self) }
