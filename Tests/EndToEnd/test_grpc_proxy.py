@@ -288,7 +288,8 @@ def test_leased_keys_are_read_without_the_cluster(cluster_with, proxy_to):
     assert first.call("KV.Range", key=b"k").kvs[0].value == b"6"
     assert second.call("KV.Range", key=b"none").count == 0
     reads = [{"key": key, **options} for key in (b"k", b"none") for options in (
-        {}, {"keys_only": True}, {"count_only": True}, {"serializable": True}, {"min_mod_revision": 999}, {"max_create_revision": 1})]
+        {}, {"keys_only": True}, {"count_only": True}, {"serializable": True}, {"min_mod_revision": 999},
+        {"max_create_revision": 1})]
     compares = [{"key": key, "result": result, **operand} for key in (b"k", b"none") for result in range(4) for operand in (
         {"target": "VALUE", "value": b"6"}, {"target": "VERSION", "version": 1}, {"target": "CREATE", "create_revision": 0})]
 

@@ -173,7 +173,8 @@ def test_ordered_reads_of_many_callers_all_find_a_member_that_is_ahead(cluster_w
 
     def work(_) -> bool:
         return all(
-            client.call("KV.Put", key=b"k").header.revision <= client.call("KV.Range", key=b"k", serializable=True).header.revision
+            client.call("KV.Put", key=b"k").header.revision
+            <= client.call("KV.Range", key=b"k", serializable=True).header.revision
             for _ in range(50))
 
     assert all(in_parallel(20, work))
