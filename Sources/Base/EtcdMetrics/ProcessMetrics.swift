@@ -37,12 +37,9 @@ package final class ProcessMetrics: Sendable {
 
     /// Bytes that the process's network namespace has received or sent by IP, as in Go's client.
     private static func networkBytes(_ field: String) -> Double? {
-        guard let file = fopen("/proc/self/net/netstat", "r") else { return nil }
-        defer { fclose(file) }
-        var line = [CChar](repeating: 0, count: 8192)
         var names: [Substring] = []
-        while fgets(&line, Int32(line.count), file) != nil {
-            let words = text(line).split(separator: " ")
+        for line in lines("/proc/self/net/netstat") {
+            let words = line.split(separator: " ")
             guard words.first == "IpExt:" else { continue }
             if names.isEmpty {
                 names = words
@@ -84,11 +81,8 @@ package final class ProcessMetrics: Sendable {
         // The program's name, the second field, may hold spaces; it ends with the last parenthesis. The start is the 22nd.
         let fields = firstLine("/proc/self/stat").split(separator: ")").last?.split(separator: " ") ?? []
         guard fields.count > 19, let ticks = Double(fields[19]) else { return nil }
-        guard let file = fopen("/proc/stat", "r") else { return nil }
-        defer { fclose(file) }
-        var line = [CChar](repeating: 0, count: 4096)
-        while fgets(&line, Int32(line.count), file) != nil {
-            let words = text(line).split(separator: " ")
+        for line in lines("/proc/stat") {
+            let words = line.split(separator: " ")
             if words.first == "btime", words.count > 1, let boot = Double(words[1]) {
                 return boot + ticks / Double(sysconf(Int32(_SC_CLK_TCK)))
             }
@@ -96,12 +90,16 @@ package final class ProcessMetrics: Sendable {
         return nil
     }
 
-    private static func firstLine(_ path: String) -> String {
-        guard let file = fopen(path, "r") else { return "" }
+    private static func firstLine(_ path: String) -> String { lines(path).first ?? "" }
+
+    /// Of a file of the kernel's; none if it cannot be read.
+    static func lines(_ path: String) -> [String] {
+        guard let file = fopen(path, "re") else { return [] }
         defer { fclose(file) }
-        var line = [CChar](repeating: 0, count: 4096)
-        guard fgets(&line, Int32(line.count), file) != nil else { return "" }
-        return text(line)
+        var line = [CChar](repeating: 0, count: 8192)
+        var lines: [String] = []
+        while fgets(&line, Int32(line.count), file) != nil { lines.append(text(line)) }
+        return lines
     }
 
     private static func text(_ line: [CChar]) -> String {

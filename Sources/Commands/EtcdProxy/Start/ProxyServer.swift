@@ -57,7 +57,7 @@ final class ProxyServer: Sendable {
         // The senders bound what a client leaves unread.
         configuration.pendingLimit = .max
         // Responses to writes cannot wait. etcd's proxy holds each several times, and has run out of memory by then.
-        configuration.connectionPendingLimit = sysconf(Int32(_SC_PHYS_PAGES)) / 2 * sysconf(Int32(_SC_PAGESIZE))
+        configuration.connectionPendingLimit = MemoryLimit.ofProcess / 2
         configuration.maximumConcurrentStreams = settings.maximumStreams ?? Server.Configuration.unlimitedStreams
         configuration.keepaliveInterval = TimeAmount(clamping: settings.keepalive.interval)
         configuration.keepaliveTimeout = TimeAmount(clamping: settings.keepalive.timeout)

@@ -1,6 +1,6 @@
 import EtcdDisk
+import EtcdMetrics
 import EtcdThreads
-import Glibc
 import Synchronization
 
 /// Reads the database once from beginning to end, while the member serves.
@@ -10,8 +10,8 @@ import Synchronization
 final class CacheWarming: Sendable {
     /// One read; a stop waits for no more than that.
     private static let chunkSize = 256 << 10
-    /// Half of the machine's memory. More would push out of the cache what was read first.
-    private static var limit: Int { sysconf(Int32(_SC_PHYS_PAGES)) / 2 * sysconf(Int32(_SC_PAGESIZE)) }
+    /// More would push out of the cache what was read first.
+    private static var limit: Int { MemoryLimit.ofProcess / 2 }
 
     private let isStopped = Atomic(false)
     private let thread = Mutex<ServiceThread?>(nil)
