@@ -15,6 +15,7 @@ struct BacklogMemory {
         let before = uses[address] ?? 0
         let after = before + change
         uses[address] = after > 0 ? after : nil
+        bytes += change * (delivery.cold == nil ? 0 : delivery.coldBytes)
         bytes += change * (Self.overhead + delivery.head.count + (before == 0 || after == 0 ? delivery.body.count : 0))
     }
 }

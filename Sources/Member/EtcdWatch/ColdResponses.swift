@@ -1,5 +1,6 @@
 /// The events of a response, some of whose previous values are only on the disk.
 struct ColdEvents: Sendable {
+    var number: Int
     var changes: [WatchChange]
     var history: any WatchHistory
 }
@@ -12,6 +13,10 @@ package struct ColdRead: Sendable {
     enum Work {
         /// Completes the next responses of one stream.
         case responses(WatchStreamID, [WatchDelivery])
+        /// Completes a response that waits in its stream's backlog.
+        case backlog(number: Int, WatchDelivery)
+        /// Brings the next fragment of a stream's response into the system's cache.
+        case fragment(WatchStreamID, NextFragment)
         /// Brings the next step of a scan into the system's cache.
         case history(HistoryScan, any WatchHistory, bytes: Int)
     }
@@ -21,6 +26,11 @@ package struct ColdRead: Sendable {
     package func run() -> ColdRead {
         switch work {
         case .responses(let stream, let deliveries): return ColdRead(work: .responses(stream, completed(deliveries)))
+        case .backlog(let number, let delivery):
+            return ColdRead(work: .backlog(number: number, completed([delivery])[0]))
+        case .fragment(_, let fragment):
+            _ = try? fragment.read(mayWait: true)
+            return self
         case .history(let scan, let history, let bytes):
             // The step itself reports what is wrong.
             _ = try? history.changes(from: scan.cursor, through: history.currentRevision, byteLimit: bytes) { _, _, _ in

@@ -81,15 +81,15 @@ struct EventBatch {
     /// Whether the watcher's events are sure to take less than `limit` bytes, or are a single one, which is never split.
     func isWhole(for slot: Int32, in table: WatcherTable, below limit: Int) -> Bool {
         if table[slot].firstCell == table[slot].lastCell { return true }
-        guard !table[slot].traits.contains(.previousKeyValue) else { return false }
-        return byteCount + events.count * Self.eventOverhead < limit
+        let previous = table[slot].traits.contains(.previousKeyValue) ? previousBytes : 0
+        return byteCount + previous + events.count * Self.eventOverhead < limit
     }
 
     /// The maximum bytes that an event takes besides its key-value pairs.
     private static let eventOverhead = 16
 
     /// The watcher's first events, as many as stay below `limit` bytes together, but at least one, and the change of
-    /// the next event; nil when there is none.
+    /// the next event; nil when there is none. They end before one that would wait for the disk.
     mutating func firstFragment(
         of slot: Int32, in table: WatcherTable, limit: Int, history: any WatchHistory
     ) -> (bytes: [UInt8], eventCount: Int, next: WatchChange?) {
@@ -97,6 +97,10 @@ struct EventBatch {
         collectEvents(of: slot, in: table)
         var fragment: [UInt8] = []
         for (count, event) in scratch.enumerated() {
+            if withPrevious {
+                measurePrevious(of: event, in: history)
+                if events[Int(event)].coldCount != nil { return (fragment, count, events[Int(event)].change) }
+            }
             let bytes = encoded(event, withPrevious: withPrevious, history: history)
             if count > 0, fragment.count + bytes.count >= limit {
                 return (fragment, count, events[Int(event)].change)
@@ -154,7 +158,7 @@ struct EventBatch {
 
     /// The watcher's changes and a bound of their bytes as events, if some need a pair that was left on the disk.
     mutating func coldChanges(of slot: Int32, in table: WatcherTable) -> (changes: [WatchChange], bytes: Int)? {
-        guard hasColdEvents, table[slot].traits.intersection([.previousKeyValue, .fragments]) == .previousKeyValue
+        guard hasColdEvents, table[slot].traits.contains(.previousKeyValue)
         else { return nil }
         collectEvents(of: slot, in: table)
         guard scratch.contains(where: { events[Int($0)].coldCount != nil }) else { return nil }

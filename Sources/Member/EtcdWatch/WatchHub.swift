@@ -39,6 +39,11 @@ package final class WatchHub {
     var output: [WatchDelivery] = []
     var reads: [ColdRead] = []
     var chains: [Int32] = []
+    /// The newest view while watchers lag, and those that have begun to lag since by starting in the past.
+    var lastView: (any WatchHistory)?
+    var newcomers: [(stream: Int32, watchID: Int64)] = []
+    var compacted: CompactedHistory?
+    private var coldResponseCount = 0
 
     /// The revision up to which synced watchers have got everything.
     package internal(set) var currentRevision: Int64
@@ -89,6 +94,9 @@ package final class WatchHub {
     /// A batch that does not directly follow the last one is treated as the end of a gap.
     package func commit(revision: Int64, changes: [WatchChange], history: any WatchHistory) {
         guard revision > currentRevision else { return }
+        if let view = lastView, view.compactedRevision == history.compactedRevision, view.currentRevision < revision {
+            lastView = history
+        }
         let start = changes.firstIndex { $0.revision > currentRevision } ?? changes.endIndex
         guard joinsOn(changes[start...], through: revision) else {
             gap(currentRevision: revision, history: history)
@@ -134,10 +142,15 @@ package final class WatchHub {
 
     var isBatchFull: Bool { batch.byteCount + batch.previousBytes > options.responseByteLimit }
 
+    func isReplay(_ revision: Int64) -> Bool {
+        currentRevision - revision > options.recentRevisions && revision > compacted?.through ?? 0
+    }
+
     /// Whether a stream takes events of `revision` now.
     private func hasRoom(on stream: Int32, for revision: Int64) -> Bool {
         guard !streams[Int(stream)].isHeld else { return false }
-        guard currentRevision - revision > options.recentRevisions else { return true }
+        // One response of a replay always has room, or live events that keep the stream full would starve it.
+        guard isReplay(revision), streams[Int(stream)].bytesThroughReplay > 0 else { return true }
         return !streams[Int(stream)].isFull
             && (streams[Int(stream)].watchers.count == 1 || streams[Int(stream)].pendingBytes <= allowance)
     }
@@ -159,8 +172,11 @@ package final class WatchHub {
                     } else {
                         if event < 0 { event = batch.append(change) }
                         batch.add(event, to: slot, in: &table)
-                        // Fragments read theirs as they go.
-                        if table[slot].traits.intersection([.previousKeyValue, .fragments]) == .previousKeyValue {
+                        // Fragments after the first read theirs as they go.
+                        if table[slot].traits.contains(.previousKeyValue),
+                            !table[slot].traits.contains(.fragments) || table[slot].firstCell == table[slot].lastCell
+                                || batch.byteCount + batch.previousBytes < options.fragmentBytes
+                        {
                             batch.measurePrevious(of: event, in: history)
                         }
                     }
@@ -182,6 +198,7 @@ package final class WatchHub {
                 setAside(slot, needed: first)
                 continue
             }
+            defer { if isReplay(first) { streams[Int(stream)].noteReplay() } }
             let watchID = table[slot].watchID
             if watchID != lastHead.watchID {
                 lastHead = (watchID, ResponseHead(watchID: watchID).encoded(header: header))
@@ -193,14 +210,12 @@ package final class WatchHub {
                 continue
             }
             if let (changes, bytes) = batch.coldChanges(of: slot, in: table), let id = streams[Int(stream)].id {
-                // In the backlog it would keep its view of the store.
-                guard !streams[Int(stream)].isFull else {
-                    setAside(slot, needed: first)
-                    continue
-                }
+                coldResponseCount += 1
                 var delivery = WatchDelivery(
-                    stream: id, watchID: watchID, eventCount: changes.count, head: lastHead.bytes, body: [])
-                (delivery.cold, delivery.coldBytes) = (ColdEvents(changes: changes, history: history), bytes)
+                    stream: id, watchID: watchID, eventCount: changes.count, head: lastHead.bytes, body: [],
+                    hasWholeEvents: true)
+                delivery.cold = ColdEvents(number: coldResponseCount, changes: changes, history: history)
+                delivery.coldBytes = bytes
                 send(delivery, on: stream)
                 continue
             }
@@ -250,12 +265,13 @@ package final class WatchHub {
         if streams[Int(stream)].isFull {
             streams[Int(stream)].backlog.append(delivery)
             backlogMemory.add(delivery)
+            // Now, or it would keep its view of the store for as long as its client does not read.
+            if let cold = delivery.cold { reads.append(ColdRead(work: .backlog(number: cold.number, delivery))) }
         } else {
             emit(delivery, on: stream)
         }
-        // A watcher that is set aside continues when the backlog is empty, so the others must let that happen.
         if streams[Int(stream)].isFull,
-            streams[Int(stream)].setAside.count > 0 || streams[Int(stream)].backlog.count >= options.backlogResponses
+            streams[Int(stream)].backlog.count >= options.backlogResponses
                 || backlogMemory.bytes >= options.backlogByteLimit
         {
             streams[Int(stream)].isBlocked = true

@@ -16,13 +16,25 @@ extension WatchHub {
     /// Whether there are lagging watchers that could continue.
     package var needsCatchUp: Bool { scans.contains { $0.fetch != .underWay } || !continuing.isEmpty }
 
-    /// Takes out the reads that scans wait for, each to be run and then to ``finish(_:)``.
+    /// Takes out the reads that scans and responses wait for, each to be run and then to ``finish(_:)``.
     package func drainReads() -> [ColdRead] { exchange(&reads, with: []) }
 
     package func finish(_ read: ColdRead) {
-        guard case .history(let scan, _, _) = read.work, let place = scans.firstIndex(where: { $0.index == scan.index })
-        else { return }
-        scans[place].fetch = .done
+        switch read.work {
+        case .responses: break
+        case .history(let scan, _, _):
+            if let place = scans.firstIndex(where: { $0.index == scan.index }) { scans[place].fetch = .done }
+        case .backlog(let number, let delivery):
+            guard let stream = streamSlots[delivery.stream].map(Int.init),
+                let place = streams[stream].backlog.firstIndex(where: { $0.cold?.number == number })
+            else { return }
+            backlogMemory.remove(exchange(&streams[stream].backlog[place], with: delivery))
+            backlogMemory.add(delivery)
+        case .fragment(let id, _):
+            guard let stream = streamSlots[id], streams[Int(stream)].unfinished?.fetch == .underWay else { return }
+            streams[Int(stream)].unfinished?.fetch = .done
+            continuing.append(stream)
+        }
     }
 
     /// Sends the next fragment of a response that is in progress, and reads a bounded part of history for one of the
@@ -33,21 +45,23 @@ extension WatchHub {
     /// its watchers are synced.
     ///
     /// - Parameters:
-    ///   - history: The store's latest view. When it is behind the hub the scans stop at its end.
+    ///   - newest: The store's latest view. When it is behind the hub the scans stop at its end.
     ///   - byteBudget: About how many bytes of history to read.
     /// - Returns: Whether another step with the same view would make progress.
-    /// - Throws: What `history` throws, or a ``WatchHistoryError``; the step then ends after its last response.
+    /// - Throws: What the view throws, or a ``WatchHistoryError``; the step then ends after its last response.
     @discardableResult
-    package func catchUpStep(history: any WatchHistory, byteBudget: Int = 1 << 20) throws -> Bool {
-        let through = min(currentRevision, history.currentRevision)
-        try continueNextResponse(history: history)
+    package func catchUpStep(history newest: any WatchHistory, byteBudget: Int = 1 << 20) throws -> Bool {
+        let through = min(currentRevision, newest.currentRevision)
+        try continueNextResponse(newest: newest)
         guard let turn = nextTurn(through: through) else { return canContinue(through: through) }
+        let history = view(from: scans[turn].cursor, bytes: scans[turn].fetch == nil ? byteBudget : 0, newest: newest)
+        let end = min(through, history.currentRevision)
         cancelCompacted(turn, compactedRevision: history.compactedRevision)
-        if scans[turn].cursor <= through, indexes[scans[turn].index].members.count > 0 {
+        if scans[turn].cursor <= end, indexes[scans[turn].index].members.count > 0 {
             // What is read goes out as one response.
             let bytes = pendingBytes > options.crowdByteLimit ? min(byteBudget, allowance) : byteBudget
             if scans[turn].fetch.take() == .done || history.isCached(from: scans[turn].cursor) {
-                try read(turn, through: through, history: history, byteBudget: bytes)
+                try read(turn, through: end, history: history, byteBudget: bytes)
             } else {
                 scans[turn].fetch = .underWay
                 reads.append(ColdRead(work: .history(scans[turn], history, bytes: max(1, bytes))))

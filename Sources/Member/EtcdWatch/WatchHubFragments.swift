@@ -12,7 +12,7 @@ extension WatchHub {
             let head = fragmentHead(slot, headerRevision: revision, isLast: true)
             return queue(stream, table[slot].watchID, head: head, body: bytes, eventCount: eventCount)
         }
-        queue(stream, table[slot].watchID, head: head, body: bytes, eventCount: eventCount)
+        if eventCount > 0 { queue(stream, table[slot].watchID, head: head, body: bytes, eventCount: eventCount) }
         setAside(slot, needed: next.revision)
         removeFromPlace(slot)
         streams[Int(stream)].unfinished = UnfinishedResponse(
@@ -26,9 +26,13 @@ extension WatchHub {
     }
 
     /// Sends the next fragment of the response whose turn it is. When that throws, it has had no effect.
-    func continueNextResponse(history: any WatchHistory) throws {
-        guard let stream = continuing.first, let response = streams[Int(stream)].unfinished else { return }
+    func continueNextResponse(newest: any WatchHistory) throws {
+        guard let stream = continuing.first, let response = streams[Int(stream)].unfinished,
+            let id = streams[Int(stream)].id
+        else { return }
         let slot = response.watcher
+        let history = view(
+            from: response.revision, bytes: response.fetch == nil ? options.fragmentBytes : 0, newest: newest)
         guard history.compactedRevision <= response.revision else {
             return cancel(slot, compactedRevision: history.compactedRevision)
         }
@@ -36,8 +40,15 @@ extension WatchHub {
             // Other responses may need older revisions.
             return continuing.append(continuing.removeFirst())
         }
-        let (bytes, eventCount, next) = try fragment(of: response, history: history)
+        let limit =
+            options.fragmentBytes - fragmentHead(slot, headerRevision: response.headerRevision, isLast: false).count
+        let fragment = NextFragment(watcher: table[slot], response: response, limit: limit, history: history)
+        let found = try fragment.read(mayWait: response.fetch == .done)
         continuing.removeFirst()
+        streams[Int(stream)].unfinished?.fetch = found == nil ? .underWay : nil
+        guard let (bytes, eventCount, next) = found else {
+            return reads.append(ColdRead(work: .fragment(id, fragment)))
+        }
         table[slot].traits.insert(.busy)
         let head = fragmentHead(slot, headerRevision: response.headerRevision, isLast: next == nil)
         queue(stream, table[slot].watchID, head: head, body: bytes, eventCount: eventCount)
@@ -52,34 +63,6 @@ extension WatchHub {
         }
     }
 
-    /// The events of the next fragment, and the number of the change at which the one after it begins; nil when it is the last.
-    private func fragment(
-        of response: UnfinishedResponse, history: any WatchHistory
-    ) throws -> (bytes: [UInt8], eventCount: Int, next: Int64?) {
-        let watcher = table[response.watcher]
-        let head = fragmentHead(response.watcher, headerRevision: response.headerRevision, isLast: false)
-        var bytes: [UInt8] = []
-        var eventCount = 0
-        var sub = response.sub
-        var isLast = true
-        try history.changes(of: response.revision, from: sub) { isDelete, stored in
-            let change = try WatchChange(isDelete: isDelete, revision: response.revision, sub: sub, stored: stored)
-            if watcher.wants(change) {
-                let event = EventBatch.encode(
-                    change, withPrevious: watcher.traits.contains(.previousKeyValue), history: history)
-                if eventCount > 0, head.count + bytes.count + event.count >= options.fragmentBytes {
-                    isLast = false
-                    return false
-                }
-                bytes += event
-                eventCount += 1
-            }
-            sub += 1
-            return true
-        }
-        return (bytes, eventCount, isLast ? nil : sub)
-    }
-
     /// Forgets what is left of the response that is in progress on a stream.
     func endResponse(on stream: Int32) {
         streams[Int(stream)].unfinished = nil
@@ -90,6 +73,41 @@ extension WatchHub {
         var head = ResponseHead(watchID: table[slot].watchID)
         head.fragment = !isLast
         return head.encoded(header: headers.header(revision: headerRevision))
+    }
+}
+
+/// Where a response continues.
+struct NextFragment: Sendable {
+    var watcher: Watcher
+    var response: UnfinishedResponse
+    /// Its events stay below this many bytes, unless there is only one.
+    var limit: Int
+    var history: any WatchHistory
+
+    /// Its events, and the number of the change at which the one after it begins, if there is one.
+    /// - Returns: nil if that would wait for the disk, and may not.
+    func read(mayWait: Bool) throws -> (bytes: [UInt8], eventCount: Int, next: Int64?)? {
+        let withPrevious = watcher.traits.contains(.previousKeyValue)
+        var bytes: [UInt8] = []
+        var (eventCount, sub) = (0, response.sub)
+        var (isLast, isCold) = (true, false)
+        try history.changes(of: response.revision, from: sub) { isDelete, stored in
+            let change = try WatchChange(isDelete: isDelete, revision: response.revision, sub: sub, stored: stored)
+            if watcher.wants(change) {
+                isCold = withPrevious && !mayWait && !change.isCreate && history.coldCount(before: change) != nil
+                if isCold { return false }
+                let event = EventBatch.encode(change, withPrevious: withPrevious, history: history)
+                if eventCount > 0, bytes.count + event.count >= limit {
+                    isLast = false
+                    return false
+                }
+                bytes += event
+                eventCount += 1
+            }
+            sub += 1
+            return true
+        }
+        return isCold ? nil : (bytes, eventCount, isLast ? nil : sub)
     }
 }
 

@@ -65,6 +65,7 @@ extension WatchHub {
         } else {
             streams[Int(stream)].laggingCount += 1
             slowWatcherCount += 1
+            if lastView != nil { newcomers.append((stream, watchID)) }
             enrol(slot)
         }
     }
@@ -151,7 +152,12 @@ extension WatchHub {
         guard let stream = streamSlots[id] else { return }
         let pending = max(0, streams[Int(stream)].pendingBytes - max(0, bytes))
         setPendingBytes(pending, of: stream)
-        guard pending <= allowance / 2, drainBacklog(of: stream) else { return }
+        let replayBytes = streams[Int(stream)].bytesThroughReplay
+        streams[Int(stream)].bytesThroughReplay = max(0, replayBytes - max(0, bytes))
+        guard pending <= allowance / 2, drainBacklog(of: stream) else {
+            if replayBytes > 0, bytes >= replayBytes { release(stream) }
+            return
+        }
         let wasBlocked = exchange(&streams[Int(stream)].isBlocked, with: false)
         if streams[Int(stream)].unfinished != nil {
             if wasBlocked { continuing.append(stream) }
@@ -170,10 +176,12 @@ extension WatchHub {
         streams[Int(stream)].held.removeFirst(sent)
         guard !streams[Int(stream)].isHeld else { return }
         var slots = streams[Int(stream)].setAside.members(in: table)
-        // The first scan takes the room, so the replay with the least left goes first.
-        let replays = slots.indices.filter { currentRevision - table[slots[$0]].needed > options.recentRevisions }
-        if let shortest = replays.max(by: { table[slots[$0]].needed < table[slots[$1]].needed }) {
-            slots.insert(slots.remove(at: shortest), at: 0)
+        // The first scan takes the room. Short replays end soon, and long ones do not starve, if they go first in turn.
+        let replays = slots.indices.filter { isReplay(table[slots[$0]].needed) }
+        let order: Int64 = streams[Int(stream)].isTurnOfLongestReplay ? 1 : -1
+        if let first = replays.min(by: { order * table[slots[$0]].needed < order * table[slots[$1]].needed }) {
+            slots.insert(slots.remove(at: first), at: 0)
+            streams[Int(stream)].isTurnOfLongestReplay.toggle()
         }
         for slot in slots {
             streams[Int(stream)].setAside.remove(slot, in: &table)

@@ -16,7 +16,7 @@ package struct WatchOptions: Sendable {
     /// What the streams with unwritten bytes divide among them, if they are too many for ``streamByteLimit`` each. Events do not wait
     /// for memory, so this keeps a crowd of slow watchers from taking that of other calls.
     package var crowdByteLimit = 64 << 20
-    /// How many more responses a full stream keeps, where no compaction can take them. A replay gets none.
+    /// How many more responses a full stream keeps, where no compaction can take them. Replays get one until it comes.
     package var backlogResponses = 0
     /// The memory for those of all streams, in which events count once: etcd's 128 responses with the largest values.
     package var backlogByteLimit = 192 << 20

@@ -11,6 +11,9 @@ struct WatchStream {
     /// Whether more than the limit is pending. Further responses wait in the backlog.
     var isFull = false
     var backlog: [WatchDelivery] = []
+    /// What is unwritten up to the end of the last response of a replay.
+    var bytesThroughReplay = 0
+    var isTurnOfLongestReplay = false
     /// Whether the backlog has no room either; its watchers are set aside as events come up for them.
     var isBlocked = false
     /// The watchers that wait for the stream to become writable.
@@ -31,6 +34,8 @@ struct WatchStream {
 
     /// Whether nothing new is sent: the client has much to read, or is in the middle of a response.
     var isHeld: Bool { isBlocked || unfinished != nil }
+
+    mutating func noteReplay() { bytesThroughReplay = backlog.reduce(pendingBytes) { $0 + $1.charge } }
 }
 
 /// A response in fragments, some of which are not sent yet. Nothing else goes to its stream before them: clients
@@ -44,4 +49,6 @@ struct UnfinishedResponse {
     var sub: Int64
     /// The revision in the header of all fragments.
     var headerRevision: Int64
+    /// Of its next fragment from the disk, by a ``ColdRead``.
+    var fetch: HistoryScan.Fetch?
 }

@@ -22,7 +22,14 @@ struct TestStore: WatchHistory {
     private(set) var compactedRevision: Int64 = 0
     private var live: [String: Change] = [:]
 
+    /// The keys whose previous values are only on the disk.
+    var coldKeys: Set<[UInt8]> = []
+
     var currentRevision: Int64 { Int64(revisions.count) + 1 }
+
+    func coldCount(before change: WatchChange) -> Int? {
+        coldKeys.contains(change.key) ? previous(of: change.key, before: change.revision)?.count : nil
+    }
 
     /// Applies a transaction; its puts and deletes share the next revision. Deletes of absent keys change nothing.
     mutating func apply(_ operations: [(key: String, value: String?)]) {

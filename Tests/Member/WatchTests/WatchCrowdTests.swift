@@ -64,7 +64,7 @@ import Testing
         #expect(hub.watcherCount == (fits ? count : 0))
     }
 
-    /// The client reads little faster than events come, so the backlog would take 180 rounds to empty.
+    /// The client reads no faster than events come, so the backlog never empties.
     @Test(arguments: [0, 1_000] as [Int64])
     func aStandingBacklogStarvesNoNewWatcher(recentRevisions: Int64) throws {
         var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
@@ -75,7 +75,7 @@ import Testing
         hub.create(WatchCreate(key: [0x6b], rangeEnd: []), on: stream)
         var rounds: [Int] = []
         for round in 0..<100 {
-            if round % 10 != 9 { store.apply([("k", String(repeating: "v", count: 1_000))]) }
+            store.apply([("k", String(repeating: "v", count: 1_000))])
             hub.commit(
                 revision: store.currentRevision, changes: store.posted(after: hub.currentRevision), history: store)
             guard round >= 20 else { continue }
@@ -88,6 +88,34 @@ import Testing
             hub.streamWritten(stream, bytes: deliveries.reduce(0) { $0 + $1.charge })
         }
         #expect(rounds.count == 2 && rounds.first == 21)
+    }
+
+    /// As on a long link, live events are always on their way, and more of them than a replay may have.
+    @Test(arguments: [0, 64_000])
+    func aLongReplayEndsBesideLiveEventsThatNeverPause(sharedByteLimit: Int) throws {
+        var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
+        (options.streamByteLimit, options.sharedByteLimit) = (500, sharedByteLimit)
+        (options.backlogResponses, options.recentRevisions) = (8, 5)
+        let value = String(repeating: "v", count: 1_000)
+        for _ in 0..<10 { store.apply([("q", value)]) }
+        let (hub, stream) = (WatchHub(options: options, currentRevision: store.currentRevision), WatchStreamID(0))
+        hub.openStream(stream)
+        hub.create(WatchCreate(key: [0x6b], rangeEnd: []), on: stream)
+        var late = WatchCreate(key: [0x71], rangeEnd: [])
+        late.startRevision = 2
+        var (replayed, inFlight) = (0, [0, 0, 0])
+        for round in 0..<500 {
+            store.apply([("k", value)])
+            hub.commit(
+                revision: store.currentRevision, changes: store.posted(after: hub.currentRevision), history: store)
+            if round == 20 { hub.create(late, on: stream) }
+            while try hub.catchUpStep(history: store, byteBudget: 3_000) {}
+            let deliveries = hub.drainOutput()
+            replayed += deliveries.filter { $0.watchID == 1 }.reduce(0) { $0 + $1.eventCount }
+            inFlight.append(deliveries.reduce(0) { $0 + $1.charge })
+            hub.streamWritten(stream, bytes: inFlight.removeFirst())
+        }
+        #expect(replayed == 10)
     }
 
     /// The client reads one round's worth at a time. Beside the replays it has a watch that is synced, and later adds one that

@@ -1,6 +1,7 @@
-import EtcdWatch
 import TestSupport
 import Testing
+
+@testable import EtcdWatch
 
 /// Random schedules against the promise that a watch makes: each watcher gets exactly the changes of its keys from its
 /// start on, in order, whatever is stalled, dropped or compacted meanwhile.
@@ -41,7 +42,6 @@ private struct WatchSchedule {
     private let seed: UInt64
     private var random: SplitMix64
     private let hub: WatchHub
-    private let options: WatchOptions
     private var store = TestStore()
     /// Requests in the order of asking, for the answers that are to come.
     private var asked: [UInt64: [WatchCreate]] = [:]
@@ -63,7 +63,7 @@ private struct WatchSchedule {
         options.recentRevisions = [0, 5, 1_000].randomElement(using: &random) ?? 0
         options.backlogResponses = [0, 2, 128].randomElement(using: &random) ?? 0
         options.backlogByteLimit = [1_000, 1 << 20].randomElement(using: &random) ?? 0
-        self.options = options
+        if Bool.random(using: &random) { store.coldKeys = [[0x62], [0x64]] }
         hub = WatchHub(options: options, currentRevision: 1)
     }
 
@@ -86,7 +86,9 @@ private struct WatchSchedule {
             stalled.remove(stream)
         case 60..<66: stalled.insert(stream)
         case 66..<74: resume(stream)
-        case 74..<92:
+        case 74..<78: finishReads()
+        case 78..<92:
+            hub.follow(store)
             try hub.catchUpStep(history: store, byteBudget: Int.random(in: 1...200, using: &random))
         case 92..<94:
             store.compact(at: Int64.random(in: 1...store.currentRevision, using: &random))
@@ -102,13 +104,21 @@ private struct WatchSchedule {
         var rounds = 0
         repeat {
             for stream in UInt64(1)...4 { resume(stream) }
+            finishReads()
+            hub.follow(store)
             while try hub.catchUpStep(history: store, byteBudget: 100) { try receive() }
             try receive()
             rounds += 1
         } while (hub.slowWatcherCount > 0 || !asked.values.allSatisfy(\.isEmpty)) && rounds < 10_000
         #expect(hub.slowWatcherCount == 0, "seed \(seed): every watcher catches up in the end")
         #expect(hub.watcherCount == watchers.count)
+        hub.follow(store)
+        #expect(!hub.followsStore && hub.compacted == nil && hub.backlogMemory.bytes == 0)
         for name in watchers.keys { try check(name, through: store.currentRevision, "at the end") }
+    }
+
+    private func finishReads() {
+        for read in hub.drainReads() { hub.finish(read.run()) }
     }
 
     private mutating func change(revisions: Int, posted: Bool) {
@@ -165,21 +175,22 @@ private struct WatchSchedule {
 
     private mutating func receive() throws {
         // A client that reads may be sent more at once.
-        while case let deliveries = hub.drainOutput(), !deliveries.isEmpty {
+        while case let deliveries = hub.drainCompleted(), !deliveries.isEmpty {
             for delivery in deliveries {
                 let response = try DecodedResponse(delivery)
                 #expect(response.clusterID == 7 && response.memberID == 8)
                 #expect(response.events.count == delivery.eventCount)
                 try receive(response)
                 let stream = delivery.stream.rawValue
-                pending[stream, default: 0] += delivery.byteCount
+                pending[stream, default: 0] += delivery.charge
                 if !stalled.contains(stream) { resume(stream) }
             }
         }
         if hub.slowWatcherCount == 0 {
             // The hub may have ended a watch whose client has yet to hear of it.
             for name in watchers.keys where !hub.isHolding(WatchStreamID(name.stream)) {
-                if options.backlogResponses > 0, stalled.contains(name.stream) { continue }
+                let backlog = hub.streams.first { $0.id?.rawValue == name.stream }?.backlog ?? []
+                if backlog.contains(where: { $0.watchID == name.watchID }) { continue }
                 try check(name, through: hub.currentRevision, "no watcher is slow")
             }
         }

@@ -55,6 +55,8 @@ package final class WatchLoop {
     private static let leastProgressInterval: Int64 = 100
     /// The approximate default interval.
     private static let standardProgressInterval: Int64 = 600_000
+    /// For how many milliseconds watchers that lag keep a view of the store: well within the time for which a compaction waits for one.
+    private static let viewInterval: Int64 = 100
 
     /// Identifies the owner of a stream that began while auth was disabled; nil if it has not logged in.
     package var identify: (WatchStreamID) throws(EtcdError) -> (any WatchHolder)? = { _ in nil }
@@ -96,9 +98,12 @@ package final class WatchLoop {
     package var watcherCount: Int { hub.watcherCount }
     /// The watchers that have yet to read from the store what they missed.
     package var slowWatcherCount: Int { hub.slowWatcherCount }
+    package var readsCompactedHistory: Bool { hub.readsCompactedHistory }
 
     /// When the next turn is due if no event arrives; 0 for at once.
-    package var deadline: Int64 { hub.needsCatchUp ? 0 : nextProgress }
+    package var deadline: Int64 {
+        hub.needsCatchUp ? 0 : min(nextProgress, hub.followsStore ? now + Self.viewInterval : .max)
+    }
 
     /// Whether the next turn has only a few responses to hand out, and neither reads the history nor reports progress to all.
     package var isTurnBrief: Bool { now < deadline && hub.outputCount <= briefResponses }
@@ -150,7 +155,13 @@ package final class WatchLoop {
             nextProgress = now + progressInterval
             for id in streams.sorted(by: Self.isBefore) { hub.progressTick(on: id) }
         }
-        if hub.needsCatchUp { catchUp(newest()) }
+        // A turn that was to be brief leaves the work that a compaction brings to the next one.
+        let needsCatchUp = hub.needsCatchUp
+        if needsCatchUp || hub.followsStore {
+            let view = newest()
+            hub.follow(history(view))
+            if needsCatchUp { catchUp(view) }
+        }
         (pending.deliveries, pending.reads) = cold.pass(hub.drainOutput())
         pending.reads += hub.drainReads()
         defer { pending = Orders() }

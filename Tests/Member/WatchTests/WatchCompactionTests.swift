@@ -1,0 +1,92 @@
+import Testing
+
+@testable import EtcdWatch
+
+extension WatchHub {
+    /// The output, after its reads from the disk.
+    func drainCompleted() -> [WatchDelivery] {
+        var cold = ColdResponses()
+        let (ready, reads) = cold.pass(drainOutput())
+        for read in reads { cold.finish(read.run()) }
+        return ready + cold.pass([]).deliveries
+    }
+}
+
+/// A client reads nothing while 30 revisions of three changes each are made and compacted. Its stream has an idle watcher, too.
+@Suite struct WatchCompactionTests {
+    enum Start: CaseIterable { case beforeTheChanges, beforeTheCompaction }
+    enum Kind: CaseIterable { case plain, cold, fragments, coldFragments }
+
+    private var store = TestStore()
+    private let stream = WatchStreamID(0)
+
+    private mutating func paused(_ start: Start, _ kind: Kind, room: Int = 1 << 20) throws -> WatchHub {
+        var options = WatchOptions(clusterID: 1, memberID: 1)
+        (options.streamByteLimit, options.recentRevisions, options.fragmentBytes) = (500, 5, 500)
+        (options.backlogResponses, options.backlogByteLimit) = (128, room)
+        let puts = ["a", "b", "c"].map { (key: $0, value: Optional(String(repeating: "v", count: 100))) }
+        store.apply(puts)
+        if [.cold, .coldFragments].contains(kind) { store.coldKeys = [[0x61], [0x63]] }
+        let hub = WatchHub(options: options, currentRevision: 2)
+        hub.openStream(stream)
+        hub.create(WatchCreate(key: [0x7a]), on: stream)
+        var request = WatchCreate(key: [0x61], rangeEnd: [0x64])
+        (request.startRevision, request.previousKeyValue) = (3, true)
+        request.fragments = [.fragments, .coldFragments].contains(kind)
+        if start == .beforeTheChanges { hub.create(request, on: stream) }
+        for _ in 0..<30 {
+            store.apply(puts)
+            hub.commit(
+                revision: store.currentRevision, changes: store.posted(after: hub.currentRevision), history: store)
+            try settle(hub)
+        }
+        if start == .beforeTheCompaction { hub.create(request, on: stream) }
+        try settle(hub)
+        store.compact(at: store.currentRevision)
+        return hub
+    }
+
+    private func settle(_ hub: WatchHub) throws {
+        while true {
+            for read in hub.drainReads() { hub.finish(read.run()) }
+            hub.follow(store)
+            guard hub.needsCatchUp else { return }
+            try hub.catchUpStep(history: store, byteBudget: 300)
+        }
+    }
+
+    private func read(_ hub: WatchHub) throws -> [DecodedResponse] {
+        try settle(hub)
+        // Nothing keeps the old view until the client reads.
+        #expect(hub.compacted == nil && hub.streams[0].backlog.allSatisfy { $0.cold == nil })
+        var responses: [DecodedResponse] = []
+        while hub.outputCount > 0 {
+            for delivery in hub.drainCompleted() {
+                responses.append(try DecodedResponse(delivery))
+                hub.streamWritten(stream, bytes: delivery.charge)
+            }
+            try settle(hub)
+        }
+        return responses
+    }
+
+    @Test(arguments: Start.allCases, Kind.allCases)
+    mutating func itGetsEveryEventWithItsPreviousValue(start: Start, kind: Kind) throws {
+        let hub = try paused(start, kind)
+        #expect(try read(hub).flatMap(\.events).compactMap(\.previous).count == 90)
+    }
+
+    @Test(arguments: Start.allCases, Kind.allCases)
+    mutating func itIsCancelledIfThatDoesNotFit(start: Start, kind: Kind) throws {
+        let hub = try paused(start, kind, room: 5_000)
+        #expect(try read(hub).last?.compactRevision == 32)
+    }
+
+    @Test mutating func aWatchThatIsAskedForAfterTheCompactionGetsNothingOfIt() throws {
+        let hub = try paused(.beforeTheCompaction, .plain)
+        var late = WatchCreate(key: [0x61])
+        (late.watchID, late.startRevision) = (9, 20)
+        hub.create(late, on: stream)
+        #expect(try read(hub).filter { $0.watchID == 9 }.map(\.compactRevision) == [0, 32])
+    }
+}
