@@ -40,6 +40,7 @@ struct WatchWork {
         options.responseByteLimit = 512
         options.fragmentBytes = 300
         options.maximumScans = 2
+        options.recentRevisions = 10
         loop = WatchLoop(options, currentRevision: revision, now: 0, progressInterval: 700)
         loop.historyBytes = 400
         loop.briefResponses = 2
@@ -163,6 +164,7 @@ extension MemberProcess {
         if !random.one(in: Self.behindOneIn) { held.release(to: loop) }
         if isVisit, !loop.isTurnBrief { return sendToWatch(nil) }
         carryOut(loop.turn(publisher.latest))
+        if loop.readsCompactedHistory { world.recorder.note(.readCompactedHistory, machine.number) }
         let next = loop.deadline
         let time = next == 0 ? world.simulator.now + 200 : (next - machine.clockOffset) * 1_000
         wakeWatch(at: max(world.simulator.now + 1, time))

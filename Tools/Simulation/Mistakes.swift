@@ -92,6 +92,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case hashesCompactedIndex
     /// Sends watchers the responses that have waited for the disk twice.
     case repeatsColdResponses
+    /// Forgets the events that it reads for watchers ahead of a compaction.
+    case losesCompactedEvents
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)
@@ -105,6 +107,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
         case .trustsSnapshotFile: .filling
         case .hashesDroppedRecords: .sparse
+        case .losesCompactedEvents: .sharedStreams
         case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries
         case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,
             .disarmsWithoutRoom, .overstatesAges:
@@ -222,6 +225,7 @@ extension MemberProcess {
     /// Whether a response to a watcher does not go out now.
     func misdelivers(_ delivery: WatchDelivery) -> Bool {
         if makes(.losesWatchEvents) { return random.one(in: 40) }
+        if makes(.losesCompactedEvents) { return watch.loop.readsCompactedHistory && delivery.eventCount > 0 }
         guard makes(.reordersWatchEvents), random.one(in: 40) else { return false }
         later(30_000) { [self] in watch.streams[delivery.stream]?.deliver(delivery) }
         return true

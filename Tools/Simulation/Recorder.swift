@@ -27,7 +27,7 @@ final class Recorder {
         case backupReplayed, backupVerified, standbyCompared, backupClusterRestored, backupTimeRestored
         case majorityLost, decisionNeeded, wrongSnapshotDropped
         case operated, replacementJudged, endedWithLeader
-        case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers
+        case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers, readCompactedHistory
     }
 
     /// One happening; the numbers mean what the kind says.

@@ -103,7 +103,8 @@ final class SharedStreamClient: SimulatedClient {
             if self.session === session { self.session = nil }
             return
         }
-        let usual: Int64 = random.one(in: 20) && !isStopped ? 100_000 : 500
+        // The longest pause lets compactions overtake its watches.
+        let usual: Int64 = random.one(in: 20) && !isStopped ? random.pick([100_000, 100_000, 700_000]) : 500
         session.lastArrival = max(session.lastArrival, world.simulator.now + random.delay(around: usual))
         world.simulator.at(session.lastArrival) { [self] in
             let process = session.process
