@@ -41,6 +41,7 @@ struct WatchWork {
         options.fragmentBytes = 300
         options.maximumScans = 2
         options.recentRevisions = 10
+        options.growthByteLimit = 4_096
         loop = WatchLoop(options, currentRevision: revision, now: 0, progressInterval: 700)
         loop.historyBytes = 400
         loop.briefResponses = 2

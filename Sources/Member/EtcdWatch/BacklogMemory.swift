@@ -4,18 +4,23 @@ struct BacklogMemory {
     private static let overhead = 200
 
     private(set) var bytes = 0
-    /// By the address of a body.
+    /// By the address of a body, or of the events that will make it.
     private var uses: [UInt: Int] = [:]
 
-    mutating func add(_ delivery: WatchDelivery) { count(delivery, 1) }
-    mutating func remove(_ delivery: WatchDelivery) { count(delivery, -1) }
+    /// Returns whether no other response has its body.
+    @discardableResult
+    mutating func add(_ delivery: WatchDelivery) -> Bool { count(delivery, 1) }
+    mutating func remove(_ delivery: WatchDelivery) { _ = count(delivery, -1) }
 
-    private mutating func count(_ delivery: WatchDelivery, _ change: Int) {
-        let address = delivery.body.withUnsafeBytes { UInt(bitPattern: $0.baseAddress) }
+    private mutating func count(_ delivery: WatchDelivery, _ change: Int) -> Bool {
+        let address =
+            delivery.cold.map { UInt(bitPattern: ObjectIdentifier($0)) }
+            ?? delivery.body.withUnsafeBytes { UInt(bitPattern: $0.baseAddress) }
         let before = uses[address] ?? 0
         let after = before + change
         uses[address] = after > 0 ? after : nil
-        bytes += change * (delivery.cold == nil ? 0 : delivery.coldBytes)
-        bytes += change * (Self.overhead + delivery.head.count + (before == 0 || after == 0 ? delivery.body.count : 0))
+        let isOnly = before == 0 || after == 0
+        bytes += change * (Self.overhead + (isOnly ? delivery.charge : delivery.head.count))
+        return isOnly
     }
 }

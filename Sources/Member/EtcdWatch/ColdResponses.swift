@@ -1,8 +1,44 @@
-/// The events of a response, some of whose previous values are only on the disk.
-struct ColdEvents: Sendable {
-    var number: Int
-    var changes: [WatchChange]
-    var history: any WatchHistory
+import Synchronization
+
+/// Events, some of whose previous values are only on the disk. All responses with these events share them, and one read.
+final class ColdEvents: Sendable {
+    private enum State {
+        case unread([WatchChange], any WatchHistory)
+        case read([UInt8])
+    }
+
+    let count: Int
+    /// No less than the length of the body.
+    let bytes: Int
+    /// Only a ``ColdRead`` takes this lock.
+    private let state: Mutex<State>
+
+    init(_ changes: [WatchChange], bytes: Int, history: any WatchHistory) {
+        (count, self.bytes) = (changes.count, bytes)
+        state = Mutex(.unread(changes, history))
+    }
+
+    var unread: (changes: [WatchChange], history: any WatchHistory)? {
+        state.withLock { if case .unread(let changes, let history) = $0 { (changes, history) } else { nil } }
+    }
+
+    /// The first call reads it, and lets go of the store's view.
+    fileprivate func body(beforeEachRead: () -> Void) -> [UInt8] {
+        state.withLock { state in
+            switch state {
+            case .read(let body): return body
+            case .unread(let changes, let history):
+                var body: [UInt8] = []
+                body.reserveCapacity(bytes)
+                for change in changes {
+                    beforeEachRead()
+                    body += EventBatch.encode(change, withPrevious: true, history: history)
+                }
+                state = .read(body)
+                return body
+            }
+        }
+    }
 }
 
 /// Work for watchers, to be run on a thread that may wait for the disk.
@@ -13,8 +49,8 @@ package struct ColdRead: Sendable {
     enum Work {
         /// Completes the next responses of one stream.
         case responses(WatchStreamID, [WatchDelivery])
-        /// Completes a response that waits in its stream's backlog.
-        case backlog(number: Int, WatchDelivery)
+        /// Reads the events of a response that waits in its stream's backlog.
+        case backlog(WatchDelivery)
         /// Brings the next fragment of a stream's response into the system's cache.
         case fragment(WatchStreamID, NextFragment)
         /// Brings the next step of a scan into the system's cache.
@@ -26,8 +62,7 @@ package struct ColdRead: Sendable {
     package func run() -> ColdRead {
         switch work {
         case .responses(let stream, let deliveries): return ColdRead(work: .responses(stream, completed(deliveries)))
-        case .backlog(let number, let delivery):
-            return ColdRead(work: .backlog(number: number, completed([delivery])[0]))
+        case .backlog(let delivery): return ColdRead(work: .backlog(completed([delivery])[0]))
         case .fragment(_, let fragment):
             _ = try? fragment.read(mayWait: true)
             return self
@@ -41,22 +76,20 @@ package struct ColdRead: Sendable {
 
     private func completed(_ deliveries: [WatchDelivery]) -> [WatchDelivery] {
         var done = deliveries
-        let cold = deliveries.compactMap(\.cold)
+        var seen: Set<ObjectIdentifier> = []
+        let cold = deliveries.compactMap(\.cold).filter { seen.insert(ObjectIdentifier($0)).inserted }.compactMap(
+            \.unread)
         // These are hints, so the newest view serves for all.
         var (unfetched, ahead) = (cold.flatMap(\.changes)[...], 0)
-        for (place, delivery) in deliveries.enumerated() {
-            guard let events = delivery.cold else { continue }
-            var body: [UInt8] = []
-            body.reserveCapacity(delivery.coldBytes)
-            for change in events.changes {
+        for place in done.indices {
+            guard let events = done[place].cold.take() else { continue }
+            done[place].body = events.body {
                 if ahead == 0 {
                     cold.last?.history.fetchPrevious(of: unfetched.prefix(Self.group))
                     (unfetched, ahead) = (unfetched.dropFirst(Self.group), Self.group)
                 }
                 ahead -= 1
-                body += EventBatch.encode(change, withPrevious: true, history: events.history)
             }
-            (done[place].body, done[place].cold) = (body, nil)
         }
         return done
     }

@@ -31,6 +31,7 @@ struct EventBatch {
     private var lastPlain: (events: [Int32], bytes: [UInt8])?
     private var lastWithPrevious: (events: [Int32], bytes: [UInt8])?
     private var hasColdEvents = false
+    private var cold: [[Int32]: ColdEvents] = [:]
     private var scratch: [Int32] = []
 
     /// Adds an event to the batch and returns its number.
@@ -120,6 +121,7 @@ struct EventBatch {
         events.removeAll(keepingCapacity: true)
         cells.removeAll(keepingCapacity: true)
         (byteCount, previousBytes, hasColdEvents) = (0, 0, false)
+        if !cold.isEmpty { cold = [:] }
         (lastPlain, lastWithPrevious) = (nil, nil)
     }
 
@@ -156,12 +158,13 @@ struct EventBatch {
         previousBytes += count
     }
 
-    /// The watcher's changes and a bound of their bytes as events, if some need a pair that was left on the disk.
-    mutating func coldChanges(of slot: Int32, in table: WatcherTable) -> (changes: [WatchChange], bytes: Int)? {
+    /// The watcher's events, if some need a pair that was left on the disk.
+    mutating func coldEvents(of slot: Int32, in table: WatcherTable, history: any WatchHistory) -> ColdEvents? {
         guard hasColdEvents, table[slot].traits.contains(.previousKeyValue)
         else { return nil }
         collectEvents(of: slot, in: table)
         guard scratch.contains(where: { events[Int($0)].coldCount != nil }) else { return nil }
+        if let shared = cold[scratch] { return shared }
         var bytes = 0
         let changes = scratch.map { number in
             let event = events[Int(number)]
@@ -169,7 +172,9 @@ struct EventBatch {
             bytes += Self.eventOverhead + event.change.encodedKeyValue.count + previous
             return event.change
         }
-        return (changes, bytes)
+        let made = ColdEvents(changes, bytes: bytes, history: history)
+        cold[scratch] = made
+        return made
     }
 
     /// The pair that an event has replaced, which is read from the store once.

@@ -7,6 +7,8 @@ package protocol WatchHistory: Sendable {
     /// The revision below which history is gone; 0 or less when nothing was compacted. The changes of this revision
     /// itself, deletes included, are still there.
     var compactedRevision: Int64 { get }
+    /// The bytes of the store's file.
+    var fileSize: Int { get }
 
     /// Visits the changes of the revisions `from` through `through` in order, stopping after the revision with which
     /// more than `byteLimit` bytes were visited.
@@ -39,6 +41,7 @@ package protocol WatchHistory: Sendable {
 }
 
 extension WatchHistory {
+    package var fileSize: Int { 0 }
     package func isCached(from revision: Int64) -> Bool { true }
     package func coldCount(before change: WatchChange) -> Int? { nil }
     package func fetchPrevious(of changes: ArraySlice<WatchChange>) {}

@@ -42,8 +42,8 @@ package final class WatchHub {
     /// The newest view while watchers lag, and those that have begun to lag since by starting in the past.
     var lastView: (any WatchHistory)?
     var newcomers: [(stream: Int32, watchID: Int64)] = []
-    var compacted: CompactedHistory?
-    private var coldResponseCount = 0
+    /// Oldest first.
+    var compacted: [CompactedHistory] = []
 
     /// The revision up to which synced watchers have got everything.
     package internal(set) var currentRevision: Int64
@@ -143,7 +143,7 @@ package final class WatchHub {
     var isBatchFull: Bool { batch.byteCount + batch.previousBytes > options.responseByteLimit }
 
     func isReplay(_ revision: Int64) -> Bool {
-        currentRevision - revision > options.recentRevisions && revision > compacted?.through ?? 0
+        currentRevision - revision > options.recentRevisions && revision > compacted.last?.through ?? 0
     }
 
     /// Whether a stream takes events of `revision` now.
@@ -209,13 +209,10 @@ package final class WatchHub {
                 beginResponse(slot, revision: revision, history: history)
                 continue
             }
-            if let (changes, bytes) = batch.coldChanges(of: slot, in: table), let id = streams[Int(stream)].id {
-                coldResponseCount += 1
-                var delivery = WatchDelivery(
-                    stream: id, watchID: watchID, eventCount: changes.count, head: lastHead.bytes, body: [],
-                    hasWholeEvents: true)
-                delivery.cold = ColdEvents(number: coldResponseCount, changes: changes, history: history)
-                delivery.coldBytes = bytes
+            if let cold = batch.coldEvents(of: slot, in: table, history: history), let id = streams[Int(stream)].id {
+                let delivery = WatchDelivery(
+                    stream: id, watchID: watchID, eventCount: cold.count, head: lastHead.bytes, body: [],
+                    hasWholeEvents: true, cold: cold, coldBytes: cold.bytes)
                 send(delivery, on: stream)
                 continue
             }
@@ -264,9 +261,8 @@ package final class WatchHub {
         eventsSent += UInt64(delivery.eventCount)
         if streams[Int(stream)].isFull {
             streams[Int(stream)].backlog.append(delivery)
-            backlogMemory.add(delivery)
-            // Now, or it would keep its view of the store for as long as its client does not read.
-            if let cold = delivery.cold { reads.append(ColdRead(work: .backlog(number: cold.number, delivery))) }
+            // Cold events are read now, or they would keep their view of the store for as long as the client does not read.
+            if backlogMemory.add(delivery), delivery.cold != nil { reads.append(ColdRead(work: .backlog(delivery))) }
         } else {
             emit(delivery, on: stream)
         }

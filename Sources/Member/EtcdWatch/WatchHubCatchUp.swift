@@ -21,15 +21,9 @@ extension WatchHub {
 
     package func finish(_ read: ColdRead) {
         switch read.work {
-        case .responses: break
+        case .responses, .backlog: break
         case .history(let scan, _, _):
             if let place = scans.firstIndex(where: { $0.index == scan.index }) { scans[place].fetch = .done }
-        case .backlog(let number, let delivery):
-            guard let stream = streamSlots[delivery.stream].map(Int.init),
-                let place = streams[stream].backlog.firstIndex(where: { $0.cold?.number == number })
-            else { return }
-            backlogMemory.remove(exchange(&streams[stream].backlog[place], with: delivery))
-            backlogMemory.add(delivery)
         case .fragment(let id, _):
             guard let stream = streamSlots[id], streams[Int(stream)].unfinished?.fetch == .underWay else { return }
             streams[Int(stream)].unfinished?.fetch = .done
@@ -54,7 +48,7 @@ extension WatchHub {
         let through = min(currentRevision, newest.currentRevision)
         try continueNextResponse(newest: newest)
         guard let turn = nextTurn(through: through) else { return canContinue(through: through) }
-        let history = view(from: scans[turn].cursor, bytes: scans[turn].fetch == nil ? byteBudget : 0, newest: newest)
+        let history = view(from: scans[turn].cursor, newest: newest)
         let end = min(through, history.currentRevision)
         cancelCompacted(turn, compactedRevision: history.compactedRevision)
         if scans[turn].cursor <= end, indexes[scans[turn].index].members.count > 0 {

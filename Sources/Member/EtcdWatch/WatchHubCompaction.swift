@@ -6,22 +6,19 @@ struct CompactedHistory {
     var history: any WatchHistory
     /// The last revision to read from it.
     var through: Int64
-    /// What may still be read. The view keeps the pages that the compaction frees, so it must go soon.
-    var bytesLeft: Int
 }
 
 extension WatchHub {
     /// Whether ``follow(_:)`` is due before each step, and now and then without one.
     package var followsStore: Bool { slowWatcherCount > 0 || lastView != nil }
 
-    package var readsCompactedHistory: Bool { compacted != nil }
+    package var readsCompactedHistory: Bool { !compacted.isEmpty }
 
     /// Takes the store's newest view, and notices a compaction since the last one.
     package func follow(_ newest: any WatchHistory) {
-        if compacted == nil, let lastView, newest.compactedRevision > lastView.compactedRevision {
-            compacted = CompactedHistory(
-                history: lastView, through: min(newest.compactedRevision, lastView.currentRevision),
-                bytesLeft: options.backlogByteLimit)
+        if let lastView, newest.compactedRevision > lastView.compactedRevision {
+            compacted.append(
+                CompactedHistory(history: lastView, through: min(newest.compactedRevision, lastView.currentRevision)))
             for stream in streams.indices where streams[stream].setAside.count > 0 { release(Int32(stream)) }
         }
         // These may have asked after the compaction.
@@ -31,21 +28,27 @@ extension WatchHub {
             else { continue }
             cancel(slot, compactedRevision: newest.compactedRevision)
         }
-        if let old = compacted, old.bytesLeft <= 0 || slowWatcherCount == 0 || !isReading(through: old.through) {
-            compacted = nil
+        while let old = compacted.first, !isReading(through: old.through) || !mayKeep(old.history, beside: newest) {
+            compacted.removeFirst()
         }
         lastView = slowWatcherCount > 0 ? newest : nil
     }
 
-    private func isReading(through revision: Int64) -> Bool {
-        waiting.count > 0 || scans.contains { $0.cursor <= revision }
-            || streams.contains { !$0.isBlocked && $0.unfinished?.revision ?? .max <= revision }
+    /// An old view keeps the pages that are freed, so the file may grow instead.
+    private func mayKeep(_ old: any WatchHistory, beside newest: any WatchHistory) -> Bool {
+        let room = options.quota > 0 ? max(0, options.quota - old.fileSize) : .max
+        return newest.fileSize - old.fileSize <= min(options.growthByteLimit, room / 4)
     }
 
-    /// The view for a step of about `bytes` from `revision` on.
-    func view(from revision: Int64, bytes: Int, newest: any WatchHistory) -> any WatchHistory {
-        guard let old = compacted, revision <= old.through else { return newest }
-        compacted?.bytesLeft -= bytes
-        return old.history
+    private func isReading(through revision: Int64) -> Bool {
+        guard slowWatcherCount > 0 else { return false }
+        return scans.contains { $0.cursor <= revision }
+            || streams.contains { !$0.isBlocked && $0.unfinished?.revision ?? .max <= revision }
+            || waiting.members(in: table).contains { table[$0].needed <= revision }
+    }
+
+    /// The view in which to read from `revision` on.
+    func view(from revision: Int64, newest: any WatchHistory) -> any WatchHistory {
+        compacted.first { revision <= $0.through }?.history ?? newest
     }
 }

@@ -32,7 +32,7 @@ extension WatchHub {
         else { return }
         let slot = response.watcher
         let history = view(
-            from: response.revision, bytes: response.fetch == nil ? options.fragmentBytes : 0, newest: newest)
+            from: response.revision, newest: newest)
         guard history.compactedRevision <= response.revision else {
             return cancel(slot, compactedRevision: history.compactedRevision)
         }

@@ -20,6 +20,10 @@ package struct WatchOptions: Sendable {
     package var backlogResponses = 0
     /// The memory for those of all streams, in which events count once: etcd's 128 responses with the largest values.
     package var backlogByteLimit = 192 << 20
+    /// By how much `db` may grow while lagging watchers read what a compaction removes: a few commits, and far less near the quota.
+    package var growthByteLimit = 64 << 20
+    /// The member's; 0 or less for none.
+    package var quota = 0
     /// Events that are more revisions behind than this are a *replay*. It gets none of ``sharedByteLimit`` on a stream with other
     /// watchers, whose events would queue behind it. etcd sends a watcher as many revisions at once.
     package var recentRevisions: Int64 = 1_000

@@ -18,6 +18,7 @@ public struct BackendView: Sendable {
 
     /// The damage that was found in the file.
     package var damage: DamageRecord { file.damage }
+    package var fileSize: Int { file.transaction.fileSize }
 
     /// Calls `body` with the stored bytes of the change at the revision, valid during the call, and returns whether there
     /// is one. Deletions are not found.

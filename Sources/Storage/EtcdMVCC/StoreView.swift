@@ -28,6 +28,8 @@ public final class StoreView: Sendable {
         self.compactedRevision = compactedRevision
     }
 
+    package var fileSize: Int { backend.fileSize }
+
     private var reader: RangeReader {
         RangeReader(
             index: index.reader, backend: backend, currentRevision: currentRevision,

@@ -17,7 +17,7 @@ import Testing
     private func response(_ number: Int64, isCold: Bool = false) -> WatchDelivery {
         var delivery = WatchDelivery(
             stream: WatchStreamID(UInt64(number / 10)), watchID: number, eventCount: 0, head: [], body: [])
-        if isCold { delivery.cold = ColdEvents(number: 0, changes: [], history: NoHistory()) }
+        if isCold { delivery.cold = ColdEvents([], bytes: 0, history: NoHistory()) }
         return delivery
     }
 

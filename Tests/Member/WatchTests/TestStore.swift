@@ -24,6 +24,7 @@ struct TestStore: WatchHistory {
 
     /// The keys whose previous values are only on the disk.
     var coldKeys: Set<[UInt8]> = []
+    var fileSize = 0
 
     var currentRevision: Int64 { Int64(revisions.count) + 1 }
 

@@ -20,10 +20,11 @@ extension WatchHub {
     private var store = TestStore()
     private let stream = WatchStreamID(0)
 
-    private mutating func paused(_ start: Start, _ kind: Kind, room: Int = 1 << 20) throws -> WatchHub {
+    private mutating func paused(_ start: Start, _ kind: Kind, room: Int = 1 << 20, quota: Int = 0) throws -> WatchHub {
         var options = WatchOptions(clusterID: 1, memberID: 1)
         (options.streamByteLimit, options.recentRevisions, options.fragmentBytes) = (500, 5, 500)
         (options.backlogResponses, options.backlogByteLimit) = (128, room)
+        options.quota = quota
         let puts = ["a", "b", "c"].map { (key: $0, value: Optional(String(repeating: "v", count: 100))) }
         store.apply(puts)
         if [.cold, .coldFragments].contains(kind) { store.coldKeys = [[0x61], [0x63]] }
@@ -58,7 +59,7 @@ extension WatchHub {
     private func read(_ hub: WatchHub) throws -> [DecodedResponse] {
         try settle(hub)
         // Nothing keeps the old view until the client reads.
-        #expect(hub.compacted == nil && hub.streams[0].backlog.allSatisfy { $0.cold == nil })
+        #expect(hub.compacted.isEmpty && hub.streams[0].backlog.allSatisfy { $0.cold?.unread == nil })
         var responses: [DecodedResponse] = []
         while hub.outputCount > 0 {
             for delivery in hub.drainCompleted() {
@@ -80,6 +81,13 @@ extension WatchHub {
     mutating func itIsCancelledIfThatDoesNotFit(start: Start, kind: Kind) throws {
         let hub = try paused(start, kind, room: 5_000)
         #expect(try read(hub).last?.compactRevision == 32)
+    }
+
+    @Test(arguments: [(64 << 20, 0, true), (65 << 20, 0, false), (1_000, 4_000, true), (1_001, 4_000, false)])
+    mutating func theFileGrowsOnlySoMuchForIt(growth: Int, quota: Int, isServed: Bool) throws {
+        let hub = try paused(.beforeTheCompaction, .plain, quota: quota)
+        store.fileSize += growth
+        #expect(try read(hub).last?.canceled == !isServed)
     }
 
     @Test mutating func aWatchThatIsAskedForAfterTheCompactionGetsNothingOfIt() throws {

@@ -34,20 +34,24 @@ import Testing
     }
 
     /// They read nothing until 100 puts are compacted. The second time shows that the memory was given back.
-    @Test(arguments: [1, 50], [true, false])
-    func aCompactionTakesNothingThatFitsTheBacklog(count: Int, fits: Bool) throws {
+    @Test(arguments: [(1, false), (50, false), (50, true)], [true, false])
+    func aCompactionTakesNothingThatFitsTheBacklog(crowd: (count: Int, isCold: Bool), fits: Bool) throws {
+        let (count, isCold) = crowd
         var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
         (options.streamByteLimit, options.backlogResponses) = (1_000, 128)
         options.backlogByteLimit = fits ? 2_500_000 : 500_000
+        store.coldKeys = [[0x6b]]
+        var request = WatchCreate(key: [0x6b])
+        request.previousKeyValue = isCold
         let hub = WatchHub(options: options, currentRevision: 1)
         for stream in 0..<UInt64(count) {
             hub.openStream(WatchStreamID(stream))
-            hub.create(WatchCreate(key: [0x6b], rangeEnd: []), on: WatchStreamID(stream))
+            hub.create(request, on: WatchStreamID(stream))
         }
         var events = 0
         for _ in 0..<2 {
             for _ in 0..<100 {
-                store.apply([("k", String(repeating: "v", count: 10_000))])
+                store.apply([("k", String(repeating: "v", count: isCold ? 5_000 : 10_000))])
                 hub.commit(
                     revision: store.currentRevision, changes: store.posted(after: hub.currentRevision), history: store)
             }

@@ -113,7 +113,7 @@ private struct WatchSchedule {
         #expect(hub.slowWatcherCount == 0, "seed \(seed): every watcher catches up in the end")
         #expect(hub.watcherCount == watchers.count)
         hub.follow(store)
-        #expect(!hub.followsStore && hub.compacted == nil && hub.backlogMemory.bytes == 0)
+        #expect(!hub.followsStore && hub.compacted.isEmpty && hub.backlogMemory.bytes == 0)
         for name in watchers.keys { try check(name, through: store.currentRevision, "at the end") }
     }
 

@@ -9,6 +9,7 @@ struct StoreHistory: WatchHistory {
 
     var currentRevision: Int64 { view.currentRevision }
     var compactedRevision: Int64 { view.compactedRevision }
+    var fileSize: Int { view.fileSize }
 
     func changes(
         from: Int64, through: Int64, byteLimit: Int,

@@ -62,6 +62,7 @@ final class MemberThreads {
         options.fragmentBytes = fragmentBytes
         options.sharedByteLimit = WatchService.unwrittenLimit
         options.backlogResponses = WatchService.backlogResponses
+        options.quota = opened.core.applier.backend.dropLimits.quota
         others = [
             log.start(opened.log), backend.start(work),
             watch.start(options, progressEvery: configuration.watchProgressMilliseconds),
