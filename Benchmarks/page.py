@@ -46,6 +46,8 @@ def replace(path: Path, name: str, content: str) -> None:
 
 def write(parts: dict[str, str]) -> None:
     for name, content in parts.items():
+        if f"<!--{name}-->" not in (text := PAGE.read_text()):
+            PAGE.write_text(f"{text}\n## {name.capitalize()}\n\n<!--{name}--><!--/{name}-->\n")
         replace(PAGE, name, f"\n\n{content}\n\n")
 
 
