@@ -35,6 +35,16 @@ def test_watch_sees_each_change_in_its_own_response(pair):
     pair.compare_calls(script)
 
 
+def test_empty_watch_requests_are_ignored_however_many(pair):
+    def script(calls: Calls) -> None:
+        stream = calls.watch()
+        for _ in range(1_500):
+            stream.send()
+        calls.note("created", stream.created(key=b"a"))
+
+    pair.compare_calls(script)
+
+
 def test_watch_groups_the_events_of_a_transaction(pair):
     def script(calls: Calls) -> None:
         stream = calls.watch()

@@ -194,7 +194,7 @@ extension MemberProcess {
         for read in orders.reads {
             later(random.delay(around: 2_000)) { [self] in
                 world.recorder.note(.readForWatchers, machine.number)
-                for _ in 0..<(makes(.repeatsColdResponses) ? 2 : 1) { sendToWatch(.read(read.run())) }
+                sendToWatch(.read(read.run()))
             }
         }
         for delivery in orders.deliveries {

@@ -225,6 +225,9 @@ extension MemberProcess {
     /// Whether a response to a watcher does not go out now.
     func misdelivers(_ delivery: WatchDelivery) -> Bool {
         if makes(.losesWatchEvents) { return random.one(in: 40) }
+        if makes(.repeatsColdResponses), delivery.charge != delivery.byteCount {
+            watch.streams[delivery.stream]?.deliver(delivery)
+        }
         if makes(.losesCompactedEvents) { return watch.loop.readsCompactedHistory && delivery.eventCount > 0 }
         guard makes(.reordersWatchEvents), random.one(in: 40) else { return false }
         later(30_000) { [self] in watch.streams[delivery.stream]?.deliver(delivery) }

@@ -7,12 +7,8 @@ struct BacklogMemory {
     /// By the address of a body, or of the events that will make it.
     private var uses: [UInt: Int] = [:]
 
-    /// Returns whether no other response has its body.
-    @discardableResult
-    mutating func add(_ delivery: WatchDelivery) -> Bool { count(delivery, 1) }
-    mutating func remove(_ delivery: WatchDelivery) { _ = count(delivery, -1) }
-
-    private mutating func count(_ delivery: WatchDelivery, _ change: Int) -> Bool {
+    /// `change` is 1 for a response that begins to wait, and -1 for one that leaves.
+    mutating func count(_ delivery: WatchDelivery, _ change: Int) {
         let address =
             delivery.cold.map { UInt(bitPattern: ObjectIdentifier($0)) }
             ?? delivery.body.withUnsafeBytes { UInt(bitPattern: $0.baseAddress) }
@@ -21,6 +17,5 @@ struct BacklogMemory {
         uses[address] = after > 0 ? after : nil
         let isOnly = before == 0 || after == 0
         bytes += change * (Self.overhead + (isOnly ? delivery.charge : delivery.head.count))
-        return isOnly
     }
 }

@@ -2,127 +2,87 @@ import Synchronization
 
 /// Events, some of whose previous values are only on the disk. All responses with these events share them, and one read.
 final class ColdEvents: Sendable {
-    private enum State {
-        case unread([WatchChange], any WatchHistory)
-        case read([UInt8])
-    }
+    /// The values of so many events are asked of the disk together. All other reads wait behind them there.
+    private static let group = 16
 
     let count: Int
     /// No less than the length of the body.
     let bytes: Int
-    /// Only a ``ColdRead`` takes this lock.
-    private let state: Mutex<State>
+    private let unread: Mutex<(changes: [WatchChange], history: any WatchHistory)?>
+    private let encoded = Mutex<[UInt8]?>(nil)
 
     init(_ changes: [WatchChange], bytes: Int, history: any WatchHistory) {
         (count, self.bytes) = (changes.count, bytes)
-        state = Mutex(.unread(changes, history))
+        unread = Mutex((changes, history))
     }
 
-    var unread: (changes: [WatchChange], history: any WatchHistory)? {
-        state.withLock { if case .unread(let changes, let history) = $0 { (changes, history) } else { nil } }
-    }
+    /// Nil until they are read.
+    var body: [UInt8]? { encoded.withLock { $0 } }
 
-    /// The first call reads it, and lets go of the store's view.
-    fileprivate func body(beforeEachRead: () -> Void) -> [UInt8] {
-        state.withLock { state in
-            switch state {
-            case .read(let body): return body
-            case .unread(let changes, let history):
-                var body: [UInt8] = []
-                body.reserveCapacity(bytes)
-                for change in changes {
-                    beforeEachRead()
-                    body += EventBatch.encode(change, withPrevious: true, history: history)
-                }
-                state = .read(body)
-                return body
-            }
-        }
-    }
-}
-
-/// Work for watchers, to be run on a thread that may wait for the disk.
-package struct ColdRead: Sendable {
-    /// The values of so many events are asked of the disk together. All other reads wait behind them there.
-    private static let group = 16
-
-    enum Work {
-        /// Completes the next responses of one stream.
-        case responses(WatchStreamID, [WatchDelivery])
-        /// Reads the events of a response that waits in its stream's backlog.
-        case backlog(WatchDelivery)
-        /// Brings the next fragment of a stream's response into the system's cache.
-        case fragment(WatchStreamID, NextFragment)
-        /// Brings the next step of a scan into the system's cache.
-        case history(HistoryScan, any WatchHistory, bytes: Int)
-    }
-
-    let work: Work
-
-    package func run() -> ColdRead {
-        switch work {
-        case .responses(let stream, let deliveries): return ColdRead(work: .responses(stream, completed(deliveries)))
-        case .backlog(let delivery): return ColdRead(work: .backlog(completed([delivery])[0]))
-        case .fragment(_, let fragment):
-            _ = try? fragment.read(mayWait: true)
-            return self
-        case .history(let scan, let history, let bytes):
-            // The step itself reports what is wrong.
-            _ = try? history.changes(from: scan.cursor, through: history.currentRevision, byteLimit: bytes) { _, _, _ in
-            }
-            return self
-        }
-    }
-
-    private func completed(_ deliveries: [WatchDelivery]) -> [WatchDelivery] {
-        var done = deliveries
-        var seen: Set<ObjectIdentifier> = []
-        let cold = deliveries.compactMap(\.cold).filter { seen.insert(ObjectIdentifier($0)).inserted }.compactMap(
-            \.unread)
-        // These are hints, so the newest view serves for all.
-        var (unfetched, ahead) = (cold.flatMap(\.changes)[...], 0)
-        for place in done.indices {
-            guard let events = done[place].cold.take() else { continue }
-            done[place].body = events.body {
+    /// Waits for the disk. Afterwards they no longer keep a view of the store.
+    static func read(_ all: [ColdEvents]) {
+        let sources = all.map { $0.unread.withLock { $0.take() } }
+        var (unfetched, ahead) = (sources.flatMap { $0?.changes ?? [] }[...], 0)
+        for case (let events, let source?) in zip(all, sources) {
+            var body: [UInt8] = []
+            body.reserveCapacity(events.bytes)
+            for change in source.changes {
                 if ahead == 0 {
-                    cold.last?.history.fetchPrevious(of: unfetched.prefix(Self.group))
-                    (unfetched, ahead) = (unfetched.dropFirst(Self.group), Self.group)
+                    // These are hints, so the newest view serves for all.
+                    sources.last??.history.fetchPrevious(of: unfetched.prefix(group))
+                    (unfetched, ahead) = (unfetched.dropFirst(group), group)
                 }
                 ahead -= 1
+                body += EventBatch.encode(change, withPrevious: true, history: source.history)
             }
+            events.encoded.withLock { $0 = body }
         }
-        return done
     }
 }
 
 /// Keeps each stream's responses in order while some wait for the disk, and lets other streams pass. They count against their
-/// stream's limit meanwhile.
-package struct ColdResponses {
-    /// For each stream with a read under way, what has come since.
+/// stream's limit meanwhile. A stream has one read at a time, so that it cannot take all threads.
+struct ColdResponses {
+    /// For each stream with a read that is due or under way, the events for its next one.
+    private var unread: [WatchStreamID: [ColdEvents]] = [:]
+    private var due: [WatchStreamID] = []
+    /// Each begins with a response that waits for its body.
     private var waiting: [WatchStreamID: [WatchDelivery]] = [:]
-    private var released: [WatchDelivery] = []
+    private var hasNewBodies = false
 
-    package init() {}
-
-    package mutating func finish(_ read: ColdRead) {
-        guard case .responses(let stream, let deliveries) = read.work else { return }
-        released += deliveries + (waiting.removeValue(forKey: stream) ?? [])
+    /// New `events` are read on the account of the first stream that gets them, whether its client reads or not.
+    mutating func read(_ events: ColdEvents, for stream: WatchStreamID) {
+        if unread[stream] == nil { due.append(stream) }
+        unread[stream, default: []].append(events)
     }
 
-    /// Takes the hub's next responses. Returns those to send now, and the reads to run and then to ``finish(_:)``.
-    package mutating func pass(_ new: [WatchDelivery]) -> (deliveries: [WatchDelivery], reads: [ColdRead]) {
-        if waiting.isEmpty, released.isEmpty, new.allSatisfy({ $0.cold == nil }) { return (new, []) }
-        var (ready, begun) = ([WatchDelivery](), [WatchStreamID]())
-        for delivery in exchange(&released, with: []) + new {
-            if waiting[delivery.stream] != nil {
-                waiting[delivery.stream]?.append(delivery)
-            } else if delivery.cold != nil {
-                waiting[delivery.stream] = [delivery]
-                begun.append(delivery.stream)
-            } else {
+    mutating func drainReads() -> [ColdRead] {
+        guard !due.isEmpty else { return [] }
+        return exchange(&due, with: []).map { ColdRead(work: .events($0, unread.updateValue([], forKey: $0) ?? [])) }
+    }
+
+    mutating func finishRead(for stream: WatchStreamID) {
+        hasNewBodies = true
+        if unread[stream]?.isEmpty == false { due.append(stream) } else { unread[stream] = nil }
+    }
+
+    /// Takes the hub's next responses, and returns those to send now.
+    mutating func pass(_ new: [WatchDelivery]) -> [WatchDelivery] {
+        if waiting.isEmpty, new.allSatisfy({ $0.cold == nil }) { return new }
+        var released: [WatchDelivery] = []
+        if exchange(&hasNewBodies, with: false) {
+            let streams = waiting.compactMap { $0.value.first?.cold?.body == nil ? nil : $0.key }
+            released = streams.sorted { $0.rawValue < $1.rawValue }.flatMap { waiting.removeValue(forKey: $0) ?? [] }
+        }
+        var ready: [WatchDelivery] = []
+        for var delivery in released + new {
+            if let body = delivery.cold?.body { (delivery.body, delivery.cold) = (body, nil) }
+            if delivery.cold == nil, waiting[delivery.stream] == nil {
                 ready.append(delivery)
+            } else {
+                waiting[delivery.stream, default: []].append(delivery)
             }
         }
-        return (ready, begun.map { ColdRead(work: .responses($0, waiting.updateValue([], forKey: $0) ?? [])) })
+        return ready
     }
 }

@@ -159,12 +159,14 @@ struct EventBatch {
     }
 
     /// The watcher's events, if some need a pair that was left on the disk.
-    mutating func coldEvents(of slot: Int32, in table: WatcherTable, history: any WatchHistory) -> ColdEvents? {
+    mutating func coldEvents(of slot: Int32, in table: WatcherTable, history: any WatchHistory) -> (
+        events: ColdEvents, isNew: Bool
+    )? {
         guard hasColdEvents, table[slot].traits.contains(.previousKeyValue)
         else { return nil }
         collectEvents(of: slot, in: table)
         guard scratch.contains(where: { events[Int($0)].coldCount != nil }) else { return nil }
-        if let shared = cold[scratch] { return shared }
+        if let shared = cold[scratch] { return (shared, false) }
         var bytes = 0
         let changes = scratch.map { number in
             let event = events[Int(number)]
@@ -174,7 +176,7 @@ struct EventBatch {
         }
         let made = ColdEvents(changes, bytes: bytes, history: history)
         cold[scratch] = made
-        return made
+        return (made, true)
     }
 
     /// The pair that an event has replaced, which is read from the store once.

@@ -9,16 +9,17 @@
 /// The hub has one owner, no locks and no clock. Its responses come out of ``drainOutput()``, in order per stream.
 ///
 /// This is the place to begin reading the module. `WatchHubStreams.swift` has the clients' requests,
-/// `WatchHubCatchUp.swift` the scans, and `WatchHubFragments.swift` the responses that are sent in fragments.
+/// `WatchHubCatchUp.swift` the scans, `WatchHubBacklog.swift` the slow clients, and `WatchHubFragments.swift`
+/// the responses that are sent in fragments.
 package final class WatchHub {
     let options: WatchOptions
     var headers: HeaderEncoder
     var table = WatcherTable()
     var streams: [WatchStream] = []
     /// Of all streams.
-    private(set) var pendingBytes = 0
+    var pendingBytes = 0
     /// The streams that have some of those.
-    private var busyStreams = 0
+    var busyStreams = 0
     var backlogMemory = BacklogMemory()
     var freeStreams: [Int32] = []
     var streamSlots: [WatchStreamID: Int32] = [:]
@@ -38,6 +39,7 @@ package final class WatchHub {
     var batch = EventBatch()
     var output: [WatchDelivery] = []
     var reads: [ColdRead] = []
+    var cold = ColdResponses()
     var chains: [Int32] = []
     /// The newest view while watchers lag, and those that have begun to lag since by starting in the past.
     var lastView: (any WatchHistory)?
@@ -80,7 +82,7 @@ package final class WatchHub {
     /// Takes out the responses to send, in order per stream.
     package func drainOutput() -> [WatchDelivery] {
         defer { output = [] }
-        return output
+        return cold.pass(output)
     }
 
     /// Sends the changes of the next revisions to synced watchers.
@@ -209,10 +211,13 @@ package final class WatchHub {
                 beginResponse(slot, revision: revision, history: history)
                 continue
             }
-            if let cold = batch.coldEvents(of: slot, in: table, history: history), let id = streams[Int(stream)].id {
+            if let (events, isNew) = batch.coldEvents(of: slot, in: table, history: history),
+                let id = streams[Int(stream)].id
+            {
+                if isNew { cold.read(events, for: id) }
                 let delivery = WatchDelivery(
-                    stream: id, watchID: watchID, eventCount: cold.count, head: lastHead.bytes, body: [],
-                    hasWholeEvents: true, cold: cold, coldBytes: cold.bytes)
+                    stream: id, watchID: watchID, eventCount: events.count, head: lastHead.bytes, body: [],
+                    hasWholeEvents: true, cold: events, coldBytes: events.bytes)
                 send(delivery, on: stream)
                 continue
             }
@@ -220,84 +225,5 @@ package final class WatchHub {
             queue(stream, watchID, head: lastHead.bytes, body: bytes, eventCount: eventCount, isWhole: true)
         }
         batch.removeAll(in: &table)
-    }
-
-    /// Puts a response into the output and counts it against its stream's limit.
-    func queue(
-        _ stream: Int32, _ watchID: Int64, head: [UInt8], body: [UInt8] = [], eventCount: Int = 0, isWhole: Bool = false
-    ) {
-        guard let id = streams[Int(stream)].id else { return }
-        let delivery = WatchDelivery(
-            stream: id, watchID: watchID, eventCount: eventCount, head: head, body: body, hasWholeEvents: isWhole)
-        send(delivery, on: stream)
-    }
-
-    /// Answers a request. While the stream is full the response waits, after the others unless it `goesFirst`.
-    func answer(_ stream: Int32, _ head: ResponseHead, revision: Int64? = nil, goesFirst: Bool = false) {
-        guard let id = streams[Int(stream)].id else { return }
-        let header = headers.header(revision: revision ?? currentRevision)
-        let delivery = WatchDelivery(
-            stream: id, watchID: head.watchID, eventCount: 0, head: head.encoded(header: header), body: [])
-        if head.created, passEvents(with: delivery, on: stream) { return }
-        guard !streams[Int(stream)].isHeld, streams[Int(stream)].held.isEmpty else {
-            let place = goesFirst ? 0 : streams[Int(stream)].held.count
-            return streams[Int(stream)].held.insert(delivery, at: place)
-        }
-        send(delivery, on: stream)
-    }
-
-    /// Puts `delivery` ahead of the other watchers' events at the end of the backlog, as in etcd. As many responses may pass as wait.
-    private func passEvents(with delivery: WatchDelivery, on stream: Int32) -> Bool {
-        let backlog = streams[Int(stream)].backlog
-        guard backlog.last?.hasWholeEvents == true, backlog.count < 2 * options.backlogResponses,
-            streams[Int(stream)].held.isEmpty
-        else { return false }
-        streams[Int(stream)].backlog.insert(delivery, at: (backlog.lastIndex { !$0.hasWholeEvents } ?? -1) + 1)
-        backlogMemory.add(delivery)
-        return true
-    }
-
-    func send(_ delivery: WatchDelivery, on stream: Int32) {
-        eventsSent += UInt64(delivery.eventCount)
-        if streams[Int(stream)].isFull {
-            streams[Int(stream)].backlog.append(delivery)
-            // Cold events are read now, or they would keep their view of the store for as long as the client does not read.
-            if backlogMemory.add(delivery), delivery.cold != nil { reads.append(ColdRead(work: .backlog(delivery))) }
-        } else {
-            emit(delivery, on: stream)
-        }
-        if streams[Int(stream)].isFull,
-            streams[Int(stream)].backlog.count >= options.backlogResponses
-                || backlogMemory.bytes >= options.backlogByteLimit
-        {
-            streams[Int(stream)].isBlocked = true
-        }
-    }
-
-    private func emit(_ delivery: WatchDelivery, on stream: Int32) {
-        output.append(delivery)
-        setPendingBytes(streams[Int(stream)].pendingBytes + delivery.charge, of: stream)
-        let pending = streams[Int(stream)].pendingBytes
-        streams[Int(stream)].isFull = pending > options.sharedByteLimit - pendingBytes && pending > allowance
-    }
-
-    /// Sends the backlog of a stream that has room again. Returns whether room is left.
-    func drainBacklog(of stream: Int32) -> Bool {
-        streams[Int(stream)].isFull = false
-        while !streams[Int(stream)].isFull, !streams[Int(stream)].backlog.isEmpty {
-            let delivery = streams[Int(stream)].backlog.removeFirst()
-            backlogMemory.remove(delivery)
-            emit(delivery, on: stream)
-        }
-        return !streams[Int(stream)].isFull
-    }
-
-    /// What a stream may have unwritten whatever the others have.
-    var allowance: Int { min(options.streamByteLimit, options.crowdByteLimit / max(1, busyStreams)) }
-
-    func setPendingBytes(_ count: Int, of stream: Int32) {
-        let before = exchange(&streams[Int(stream)].pendingBytes, with: count)
-        pendingBytes += count - before
-        busyStreams += count.signum() - before.signum()
     }
 }

@@ -17,11 +17,11 @@ extension WatchHub {
     package var needsCatchUp: Bool { scans.contains { $0.fetch != .underWay } || !continuing.isEmpty }
 
     /// Takes out the reads that scans and responses wait for, each to be run and then to ``finish(_:)``.
-    package func drainReads() -> [ColdRead] { exchange(&reads, with: []) }
+    package func drainReads() -> [ColdRead] { cold.drainReads() + exchange(&reads, with: []) }
 
     package func finish(_ read: ColdRead) {
         switch read.work {
-        case .responses, .backlog: break
+        case .events(let stream, _): cold.finishRead(for: stream)
         case .history(let scan, _, _):
             if let place = scans.firstIndex(where: { $0.index == scan.index }) { scans[place].fetch = .done }
         case .fragment(let id, _):

@@ -19,7 +19,9 @@ extension WatchHub {
         if let lastView, newest.compactedRevision > lastView.compactedRevision {
             compacted.append(
                 CompactedHistory(history: lastView, through: min(newest.compactedRevision, lastView.currentRevision)))
-            for stream in streams.indices where streams[stream].setAside.count > 0 { release(Int32(stream)) }
+            for stream in streams.indices where streams[stream].laggingCount > 0 && backlogHasRoom(Int32(stream)) {
+                unblock(Int32(stream))
+            }
         }
         // These may have asked after the compaction.
         for (stream, watchID) in exchange(&newcomers, with: []) {

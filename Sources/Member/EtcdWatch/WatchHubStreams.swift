@@ -24,7 +24,7 @@ extension WatchHub {
         if streams[Int(slot)].unfinished != nil { endResponse(on: slot) }
         for watcher in streams[Int(slot)].watchers.values.sorted() { drop(watcher) }
         setPendingBytes(0, of: slot)
-        for delivery in streams[Int(slot)].backlog { backlogMemory.remove(delivery) }
+        for delivery in streams[Int(slot)].backlog { backlogMemory.count(delivery, -1) }
         streams[Int(slot)] = WatchStream()
         freeStreams.append(slot)
     }
@@ -158,6 +158,10 @@ extension WatchHub {
             if replayBytes > 0, bytes >= replayBytes { release(stream) }
             return
         }
+        unblock(stream)
+    }
+
+    func unblock(_ stream: Int32) {
         let wasBlocked = exchange(&streams[Int(stream)].isBlocked, with: false)
         if streams[Int(stream)].unfinished != nil {
             if wasBlocked { continuing.append(stream) }

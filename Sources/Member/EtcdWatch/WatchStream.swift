@@ -11,6 +11,7 @@ struct WatchStream {
     /// Whether more than the limit is pending. Further responses wait in the backlog.
     var isFull = false
     var backlog: [WatchDelivery] = []
+    var backlogBytes = 0
     /// What is unwritten up to the end of the last response of a replay.
     var bytesThroughReplay = 0
     var isTurnOfLongestReplay = false
@@ -35,7 +36,7 @@ struct WatchStream {
     /// Whether nothing new is sent: the client has much to read, or is in the middle of a response.
     var isHeld: Bool { isBlocked || unfinished != nil }
 
-    mutating func noteReplay() { bytesThroughReplay = backlog.reduce(pendingBytes) { $0 + $1.charge } }
+    mutating func noteReplay() { bytesThroughReplay = pendingBytes + backlogBytes }
 }
 
 /// A response in fragments, some of which are not sent yet. Nothing else goes to its stream before them: clients

@@ -100,6 +100,6 @@ struct GatewayMethod: Sendable {
 extension String {
     fileprivate func replacingFirst(_ character: Character, with text: String) -> String {
         guard let index = firstIndex(of: character) else { return self }
-        return self[..<index] + text + self[self.index(after: index)...]
+        return "\(self[..<index])\(text)\(self[self.index(after: index)...])"
     }
 }

@@ -13,24 +13,45 @@ import Testing
         func previous(of key: [UInt8], before revision: Int64) -> [UInt8]? { nil }
     }
 
+    private var responses = ColdResponses()
+
     /// Its stream is the number's first digit.
-    private func response(_ number: Int64, isCold: Bool = false) -> WatchDelivery {
-        var delivery = WatchDelivery(
-            stream: WatchStreamID(UInt64(number / 10)), watchID: number, eventCount: 0, head: [], body: [])
-        if isCold { delivery.cold = ColdEvents([], bytes: 0, history: NoHistory()) }
-        return delivery
+    private func response(_ number: Int64, _ cold: ColdEvents? = nil) -> WatchDelivery {
+        WatchDelivery(
+            stream: WatchStreamID(UInt64(number / 10)), watchID: number, eventCount: 0, head: [], body: [], cold: cold)
     }
 
-    @Test func aResponseThatWaitsForTheDiskHoldsUpItsOwnStreamAlone() throws {
-        var responses = ColdResponses()
-        let first = responses.pass([response(10), response(11, isCold: true), response(20), response(12)])
-        #expect(first.deliveries.map(\.watchID) == [10, 20])
-        let second = responses.pass([response(13), response(14, isCold: true), response(21)])
-        #expect(second.deliveries.map(\.watchID) == [21] && second.reads.isEmpty)
-        responses.finish(try #require(first.reads.first).run())
-        let third = responses.pass([response(15)])
-        #expect(third.deliveries.map(\.watchID) == [11, 12, 13])
-        responses.finish(try #require(third.reads.first).run())
-        #expect(responses.pass([response(16)]).deliveries.map(\.watchID) == [14, 15, 16])
+    private mutating func coldEvents() -> ColdEvents {
+        let events = ColdEvents([], bytes: 0, history: NoHistory())
+        responses.read(events, for: WatchStreamID(1))
+        return events
+    }
+
+    private mutating func pass(_ new: WatchDelivery..., after reads: [ColdRead] = []) -> [Int64] {
+        for read in reads {
+            _ = read.run()
+            responses.finishRead(for: WatchStreamID(1))
+        }
+        return responses.pass(new).map(\.watchID)
+    }
+
+    @Test mutating func aResponseThatWaitsForTheDiskHoldsUpItsOwnStreamAlone() {
+        let first = coldEvents()
+        #expect(pass(response(10), response(11, first), response(20), response(12)) == [10, 20])
+        var reads = responses.drainReads()
+        let second = coldEvents()
+        #expect(pass(response(13), response(14, second), response(21)) == [21])
+        #expect(responses.drainReads().count == 0)
+        #expect(pass(response(15), after: reads) == [11, 12, 13])
+        reads = responses.drainReads()
+        #expect(pass(response(16), after: reads) == [14, 15, 16])
+    }
+
+    @Test mutating func streamsWithTheSameEventsTakeOneThread() {
+        let shared = coldEvents()
+        #expect(pass(response(10, shared), response(20, shared), response(30, shared)) == [])
+        let reads = responses.drainReads()
+        #expect(reads.count == 1)
+        #expect(pass(response(40, shared), after: reads) == [10, 20, 30, 40])
     }
 }

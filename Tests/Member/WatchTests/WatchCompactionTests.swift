@@ -5,10 +5,8 @@ import Testing
 extension WatchHub {
     /// The output, after its reads from the disk.
     func drainCompleted() -> [WatchDelivery] {
-        var cold = ColdResponses()
-        let (ready, reads) = cold.pass(drainOutput())
-        for read in reads { cold.finish(read.run()) }
-        return ready + cold.pass([]).deliveries
+        for read in cold.drainReads() { finish(read.run()) }
+        return drainOutput()
     }
 }
 
@@ -23,7 +21,7 @@ extension WatchHub {
     private mutating func paused(_ start: Start, _ kind: Kind, room: Int = 1 << 20, quota: Int = 0) throws -> WatchHub {
         var options = WatchOptions(clusterID: 1, memberID: 1)
         (options.streamByteLimit, options.recentRevisions, options.fragmentBytes) = (500, 5, 500)
-        (options.backlogResponses, options.backlogByteLimit) = (128, room)
+        (options.backlogResponses, options.backlogByteLimit) = (5, room)
         options.quota = quota
         let puts = ["a", "b", "c"].map { (key: $0, value: Optional(String(repeating: "v", count: 100))) }
         store.apply(puts)
@@ -59,7 +57,7 @@ extension WatchHub {
     private func read(_ hub: WatchHub) throws -> [DecodedResponse] {
         try settle(hub)
         // Nothing keeps the old view until the client reads.
-        #expect(hub.compacted.isEmpty && hub.streams[0].backlog.allSatisfy { $0.cold?.unread == nil })
+        #expect(hub.compacted.isEmpty && hub.streams[0].backlog.allSatisfy { $0.cold == nil || $0.cold?.body != nil })
         var responses: [DecodedResponse] = []
         while hub.outputCount > 0 {
             for delivery in hub.drainCompleted() {

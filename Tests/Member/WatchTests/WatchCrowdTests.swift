@@ -57,7 +57,7 @@ import Testing
             }
             store.compact(at: store.currentRevision)
             while hub.outputCount > 0 {
-                for delivery in hub.drainOutput() {
+                for delivery in hub.drainCompleted() {
                     events += delivery.eventCount
                     hub.streamWritten(delivery.stream, bytes: delivery.charge)
                 }

@@ -74,7 +74,6 @@ package final class WatchLoop {
     private var access = WatchAccess()
     /// Consumed requests that are not acknowledged to their streams yet.
     private var taken: [WatchStreamID: Int] = [:]
-    private var cold = ColdResponses()
     private var pending = Orders()
 
     /// - Parameters:
@@ -141,9 +140,7 @@ package final class WatchLoop {
             hub.commit(revision: view.currentRevision, changes: changes, history: history(view))
         case .missed(let view): hub.gap(currentRevision: view.currentRevision, history: history(view))
         case .access(let state): access.change(to: state)
-        case .read(let read):
-            cold.finish(read)
-            hub.finish(read)
+        case .read(let read): hub.finish(read)
         }
     }
 
@@ -162,8 +159,7 @@ package final class WatchLoop {
             hub.follow(history(view))
             if needsCatchUp { catchUp(view) }
         }
-        (pending.deliveries, pending.reads) = cold.pass(hub.drainOutput())
-        pending.reads += hub.drainReads()
+        (pending.deliveries, pending.reads) = (hub.drainOutput(), hub.drainReads())
         defer { pending = Orders() }
         return pending
     }

@@ -92,7 +92,7 @@ final class WatchStreamHandler: StreamHandler, @unchecked Sendable {
             }
         case .cancelRequest(let cancel): watch.send(.cancel(id, cancel.watchID))
         case .progressRequest: watch.send(.progress(id, askedAt: publisher.latest().currentRevision))
-        case nil: break
+        case nil: return
         }
         unhandled += 1
         if !call.isWritable || unhandled >= Self.unhandledLimit { call.pauseReading() }
