@@ -32,6 +32,8 @@ struct EventBatch {
     private var lastWithPrevious: (events: [Int32], bytes: [UInt8])?
     private var hasColdEvents = false
     private var cold: [[Int32]: ColdEvents] = [:]
+    /// By whether they have previous pairs, and by their events.
+    private var fragments: [Bool: [[Int32]: [UInt8]]] = [:]
     private var scratch: [Int32] = []
 
     /// Adds an event to the batch and returns its number.
@@ -89,26 +91,36 @@ struct EventBatch {
     /// The maximum bytes that an event takes besides its key-value pairs.
     private static let eventOverhead = 16
 
-    /// The watcher's first events, as many as stay below `limit` bytes together, but at least one, and the change of
-    /// the next event; nil when there is none. They end before one that would wait for the disk.
-    mutating func firstFragment(
-        of slot: Int32, in table: WatcherTable, limit: Int, history: any WatchHistory
-    ) -> (bytes: [UInt8], eventCount: Int, next: WatchChange?) {
-        let withPrevious = table[slot].traits.contains(.previousKeyValue)
-        collectEvents(of: slot, in: table)
-        var fragment: [UInt8] = []
-        for (count, event) in scratch.enumerated() {
-            if withPrevious {
-                measurePrevious(of: event, in: history)
-                if events[Int(event)].coldCount != nil { return (fragment, count, events[Int(event)].change) }
-            }
-            let bytes = encoded(event, withPrevious: withPrevious, history: history)
-            if count > 0, fragment.count + bytes.count >= limit {
-                return (fragment, count, events[Int(event)].change)
-            }
-            fragment += bytes
+    func change(at cell: Int32) -> WatchChange { events[Int(cells[Int(cell)].event)].change }
+
+    /// Selects a watcher's events from `cell` on, as many as stay below `limit` bytes together, but at least one. Moves `cell` past
+    /// them, to -1 after the last, and returns their number.
+    mutating func selectFragment(from cell: inout Int32, withPrevious: Bool, limit: Int, history: any WatchHistory)
+        -> Int
+    {
+        scratch.removeAll(keepingCapacity: true)
+        var bytes = 0
+        while cell >= 0 {
+            let number = cells[Int(cell)].event
+            if withPrevious { measurePrevious(of: number, in: history) }
+            let event = events[Int(number)]
+            let previous: Int? = withPrevious ? event.coldCount ?? event.previous??.count : nil
+            let length =
+                Self.length(of: event.change, previous: nil) + (previous.map { WireSize.alwaysBytes(3, $0) } ?? 0)
+            bytes += WireSize.alwaysBytes(11, length)
+            if bytes >= limit, !scratch.isEmpty { break }
+            scratch.append(number)
+            cell = cells[Int(cell)].next
         }
-        return (fragment, scratch.count, nil)
+        return scratch.count
+    }
+
+    /// The same array for each watcher of the same events.
+    mutating func selectedFragment(withPrevious: Bool, history: any WatchHistory) -> [UInt8] {
+        if let shared = fragments[withPrevious]?[scratch] { return shared }
+        let bytes = assemble(withPrevious: withPrevious, history: history)
+        fragments[withPrevious, default: [:]][scratch] = bytes
+        return bytes
     }
 
     /// Empties the batch and the watchers' lists of events.
@@ -122,6 +134,7 @@ struct EventBatch {
         cells.removeAll(keepingCapacity: true)
         (byteCount, previousBytes, hasColdEvents) = (0, 0, false)
         if !cold.isEmpty { cold = [:] }
+        if !fragments.isEmpty { fragments = [:] }
         (lastPlain, lastWithPrevious) = (nil, nil)
     }
 
@@ -165,6 +178,10 @@ struct EventBatch {
         guard hasColdEvents, table[slot].traits.contains(.previousKeyValue)
         else { return nil }
         collectEvents(of: slot, in: table)
+        return selectedColdEvents(history: history)
+    }
+
+    mutating func selectedColdEvents(history: any WatchHistory) -> (events: ColdEvents, isNew: Bool)? {
         guard scratch.contains(where: { events[Int($0)].coldCount != nil }) else { return nil }
         if let shared = cold[scratch] { return (shared, false) }
         var bytes = 0

@@ -96,19 +96,30 @@ package final class WatchHub {
     /// A batch that does not directly follow the last one is treated as the end of a gap.
     package func commit(revision: Int64, changes: [WatchChange], history: any WatchHistory) {
         guard revision > currentRevision else { return }
-        if let view = lastView, view.compactedRevision == history.compactedRevision, view.currentRevision < revision {
-            lastView = history
-        }
+        defer { remember(history) }
         let start = changes.firstIndex { $0.revision > currentRevision } ?? changes.endIndex
         guard joinsOn(changes[start...], through: revision) else {
             gap(currentRevision: revision, history: history)
             return
         }
-        var last = currentRevision
-        for change in changes[start...] {
-            if change.revision != last, isBatchFull { flush(revision: last, history: history) }
-            last = change.revision
-            match(change, index: syncedIndex, history: history)
+        var (batchStart, revisionStart) = (start, start)
+        for place in start..<changes.endIndex {
+            if changes[place].revision != changes[revisionStart].revision {
+                revisionStart = place
+                if isBatchFull {
+                    flush(revision: changes[place].revision - 1, history: history)
+                    batchStart = place
+                }
+            }
+            match(changes[place], index: syncedIndex, history: history)
+            guard batchStart < revisionStart, batch.byteCount + batch.previousBytes > 2 * options.responseByteLimit
+            else { continue }
+            // This revision proves large. It goes alone, as in etcd: with the others it might be more than a client takes.
+            batch.removeAll(in: &table)
+            for change in changes[batchStart..<revisionStart] { match(change, index: syncedIndex, history: history) }
+            flush(revision: changes[place].revision - 1, history: history)
+            for change in changes[revisionStart...place] { match(change, index: syncedIndex, history: history) }
+            batchStart = revisionStart
         }
         currentRevision = revision
         flush(revision: revision, history: history)
@@ -121,7 +132,10 @@ package final class WatchHub {
         guard revision > currentRevision else { return }
         let missed = currentRevision + 1
         currentRevision = revision
-        defer { reportAwaitedProgress() }
+        defer {
+            remember(history)
+            reportAwaitedProgress()
+        }
         guard indexes[syncedIndex].members.count > 0 else { return }
         becomeLagging(indexes[syncedIndex].members)
         if let spare = freeIndexes.popLast() {

@@ -36,6 +36,17 @@ extension WatchHub {
         lastView = slowWatcherCount > 0 ? newest : nil
     }
 
+    /// Takes a view that came with changes. A compaction may follow before ``follow(_:)`` does.
+    func remember(_ view: any WatchHistory) {
+        guard slowWatcherCount > 0 else { return }
+        if let lastView,
+            lastView.compactedRevision != view.compactedRevision || lastView.currentRevision > view.currentRevision
+        {
+            return
+        }
+        lastView = view
+    }
+
     /// An old view keeps the pages that are freed, so the file may grow instead.
     private func mayKeep(_ old: any WatchHistory, beside newest: any WatchHistory) -> Bool {
         let room = options.quota > 0 ? max(0, options.quota - old.fileSize) : .max

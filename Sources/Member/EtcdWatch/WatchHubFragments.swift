@@ -1,23 +1,32 @@
 // Responses in fragments: each is made when the stream has room for it, so that a revision may be larger than memory.
 
 extension WatchHub {
-    /// Sends the first fragment of a watcher's events in the batch, or all of them when they fit into one. The rest is
-    /// read from history.
+    /// Sends a watcher's events in the batch as fragments, while its stream has room. The rest is read from history.
     func beginResponse(_ slot: Int32, revision: Int64, history: any WatchHistory) {
         let stream = table[slot].stream
-        let head = fragmentHead(slot, headerRevision: revision, isLast: false)
-        let limit = options.fragmentBytes - head.count
-        let (bytes, eventCount, next) = batch.firstFragment(of: slot, in: table, limit: limit, history: history)
-        guard let next else {
-            let head = fragmentHead(slot, headerRevision: revision, isLast: true)
-            return queue(stream, table[slot].watchID, head: head, body: bytes, eventCount: eventCount)
-        }
-        if eventCount > 0 { queue(stream, table[slot].watchID, head: head, body: bytes, eventCount: eventCount) }
+        guard let id = streams[Int(stream)].id else { return }
+        let limit = options.fragmentBytes - fragmentHead(slot, headerRevision: revision, isLast: false).count
+        let withPrevious = table[slot].traits.contains(.previousKeyValue)
+        var rest = table[slot].firstCell
+        repeat {
+            let count = batch.selectFragment(from: &rest, withPrevious: withPrevious, limit: limit, history: history)
+            var delivery = WatchDelivery(
+                stream: id, watchID: table[slot].watchID, eventCount: count,
+                head: fragmentHead(slot, headerRevision: revision, isLast: rest < 0), body: [])
+            if withPrevious, let (events, isNew) = batch.selectedColdEvents(history: history) {
+                if isNew { cold.read(events, for: id) }
+                (delivery.cold, delivery.coldBytes) = (events, events.bytes)
+            } else {
+                delivery.body = batch.selectedFragment(withPrevious: withPrevious, history: history)
+            }
+            send(delivery, on: stream)
+            if rest < 0 { return }
+        } while !streams[Int(stream)].isBlocked
+        let next = batch.change(at: rest)
         setAside(slot, needed: next.revision)
         removeFromPlace(slot)
         streams[Int(stream)].unfinished = UnfinishedResponse(
             watcher: slot, revision: next.revision, sub: next.sub, headerRevision: revision)
-        if !streams[Int(stream)].isBlocked { continuing.append(stream) }
     }
 
     /// Whether a response that is in progress can continue with history up to this revision.

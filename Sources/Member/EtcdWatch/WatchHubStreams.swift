@@ -65,7 +65,7 @@ extension WatchHub {
         } else {
             streams[Int(stream)].laggingCount += 1
             slowWatcherCount += 1
-            if lastView != nil { newcomers.append((stream, watchID)) }
+            newcomers.append((stream, watchID))
             enrol(slot)
         }
     }

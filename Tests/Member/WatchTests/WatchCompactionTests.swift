@@ -88,6 +88,23 @@ extension WatchHub {
         #expect(try read(hub).last?.canceled == !isServed)
     }
 
+    /// As on a follower that applies both in one turn.
+    @Test(arguments: [false, true]) mutating func aSyncedWatcherGetsChangesThatComeWithTheirCompaction(fragments: Bool)
+        throws
+    {
+        var options = WatchOptions(clusterID: 1, memberID: 1)
+        options.fragmentBytes = 200
+        let hub = WatchHub(options: options, currentRevision: 1)
+        var request = WatchCreate(key: [0x6b], rangeEnd: [0x6c])
+        request.fragments = fragments
+        hub.openStream(stream)
+        for _ in 0..<2 { hub.create(request, on: stream) }
+        for _ in 0..<3 { store.apply((0..<50).map { ("k\($0)", "v") }) }
+        store.compact(at: store.currentRevision)
+        hub.commit(revision: store.currentRevision, changes: store.posted(after: 1), history: store)
+        #expect(try read(hub).flatMap(\.events).count == 300)
+    }
+
     @Test mutating func aWatchThatIsAskedForAfterTheCompactionGetsNothingOfIt() throws {
         let hub = try paused(.beforeTheCompaction, .plain)
         var late = WatchCreate(key: [0x61])

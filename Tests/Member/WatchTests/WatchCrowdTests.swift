@@ -159,6 +159,18 @@ import Testing
         #expect((0..<replays).allSatisfy { events[10 + Int64($0)] == 3_000 })
     }
 
+    @Test(arguments: [([1, 2, 3], [6]), ([1, 2, 30, 1], [3, 30, 1]), ([30, 1, 30], [30, 1, 30])])
+    func aLargeRevisionGoesAlone(puts: [Int], responses: [Int]) {
+        var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
+        options.responseByteLimit = 1_000
+        let hub = WatchHub(options: options, currentRevision: 1)
+        hub.openStream(WatchStreamID(0))
+        hub.create(WatchCreate(key: [0x6b], rangeEnd: [0x6c]), on: WatchStreamID(0))
+        for count in puts { store.apply((0..<count).map { ("k\($0)", String(repeating: "v", count: 100)) }) }
+        hub.commit(revision: store.currentRevision, changes: store.posted(after: 1), history: store)
+        #expect(hub.drainOutput().dropFirst().map(\.eventCount) == responses)
+    }
+
     /// Many clients take no message above 4 MiB, and one that resumes would get the same again.
     @Test(arguments: [false, true])
     func previousValuesCountForTheSizeOfAResponse(isSynced: Bool) throws {

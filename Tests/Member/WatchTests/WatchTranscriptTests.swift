@@ -620,11 +620,10 @@ import Testing
             s2 w0 created rev=1
 
             txn put a 1111111111; put b 2222222222; put c 3333333333; put d 4444444444
-            catchup
             ----
             s1 w0 fragment rev=2 : put a=1111111111@2, put b=2222222222@2, put c=3333333333@2
-            s2 w0 rev=2 : put a=1111111111@2, put b=2222222222@2, put c=3333333333@2, put d=4444444444@2
             s1 w0 rev=2 : put d=4444444444@2
+            s2 w0 rev=2 : put a=1111111111@2, put b=2222222222@2, put c=3333333333@2, put d=4444444444@2
             """)
     }
 
