@@ -4,12 +4,13 @@
 # make test    all that CI does
 # make soak    sanitizers, many seeds and Kubernetes, for MINUTES=60; SEED names the first seed
 # make package packs the build for Debian, for other systems and as an OCI image, in dist/
+# make release does that for amd64 and arm64, after testing the latter under qemu; on an amd64 machine
 # make bench   measures ours beside the fastest genuine etcd and rewrites docs/performance.md: twelve minutes; FLAGS="--only PART"
 # More flags for the member or the members, as in: make run FLAGS="--data-dir /tmp/data"
 FLAGS ?=
 MINUTES ?= 60
 
-.PHONY: build run cluster package quick test soak bench lint format clean
+.PHONY: build run cluster package release quick test soak bench lint format clean
 
 build:
 	@Scripts/setup run
@@ -25,6 +26,12 @@ cluster: build
 
 package: build
 	@Scripts/package
+
+release: build
+	@Scripts/setup release
+	@Scripts/build-arm64
+	@Scripts/test-arm64
+	@Scripts/package --arm64
 
 quick:
 	@Scripts/quick

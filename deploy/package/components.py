@@ -10,8 +10,17 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 # What is linked in besides Swift packages, by the Debian package that brings it.
 SYSTEM_LIBRARIES = (
-    "libc6-dev", "libcrypt-dev", "libgcc-12-dev", "libjemalloc-dev", "libnghttp2-dev", "libstdc++-12-dev", "libyaml-dev",
-    "libzstd-dev", "zlib1g-dev")
+    "libc6-dev", "libcrypt-dev", "libgcc-[0-9]*-dev", "libjemalloc-dev", "libnghttp2-dev", "libstdc++-[0-9]*-dev",
+    "libyaml-dev", "libzstd-dev", "zlib1g-dev")
+
+
+@dataclass(frozen=True)
+class Build:
+    # As Debian and OCI name it.
+    architecture: str
+    scratch: Path = ROOT / ".build"
+    # Of a cross-compilation: where its libraries are, Swift's too.
+    sysroot: Path | None = None
 
 
 @dataclass(frozen=True)
@@ -26,20 +35,20 @@ class Component:
         return {"type": "library", "name": self.name, "version": self.version, "purl": self.url, "bom-ref": self.url}
 
 
-def linked_modules(programs: list[str]) -> set[str]:
+def linked_modules(programs: list[str], build: Build) -> set[str]:
     found: set[str] = set()
     for program in programs:
-        objects = (ROOT / f".build/release/{program}.product/Objects.LinkFileList").read_text()
+        objects = (build.scratch / f"release/{program}.product/Objects.LinkFileList").read_text()
         found |= set(re.findall(r"/([^/]+)\.build/", objects))
     return found
 
 
-def packages(programs: list[str]) -> list[Component]:
+def packages(programs: list[str], build: Build) -> list[Component]:
     """The Swift packages of which a module is linked in."""
-    modules = linked_modules(programs)
+    modules = linked_modules(programs, build)
     found = []
-    for dependency in json.loads((ROOT / ".build/workspace-state.json").read_text())["object"]["dependencies"]:
-        folder = ROOT / ".build/checkouts" / dependency["subpath"]
+    for dependency in json.loads((build.scratch / "workspace-state.json").read_text())["object"]["dependencies"]:
+        folder = build.scratch / "checkouts" / dependency["subpath"]
         if not any(path.is_dir() and path.name in modules for path in (folder / "Sources").rglob("*")):
             continue
         name, location = dependency["packageRef"]["name"], dependency["packageRef"]["location"].removesuffix(".git")
@@ -49,15 +58,14 @@ def packages(programs: list[str]) -> list[Component]:
     return sorted(found, key=lambda component: component.name)
 
 
-def libraries() -> list[Component]:
-    """The system's libraries. They are linked in, so that the programs run where these are older or missing."""
-    found = []
-    for package in SYSTEM_LIBRARIES:
-        query = ["dpkg-query", "-W", "-f", "${source:Package} ${source:Version}", package]
-        source, version = subprocess.run(query, check=True, capture_output=True, text=True).stdout.split()
-        copyright = Path("/usr/share/doc") / package / "copyright"
-        found.append(Component(source, version, f"pkg:deb/debian/{source}@{version}", (copyright,)))
-    return found
+def library(pattern: str, root: Path) -> Component:
+    """A library of the system. It is linked in, so that the programs run where it is older or missing."""
+    fields = "${db:Status-Status} ${Package} ${source:Package} ${source:Version}\n"
+    query = ["dpkg-query", f"--admindir={root / 'var/lib/dpkg'}", "-W", "-f", fields, pattern]
+    lines = subprocess.run(query, check=True, capture_output=True, text=True).stdout.splitlines()
+    # Of several versions of GCC's libraries, clang takes the newest.
+    _, package, source, version = max(line.split() for line in lines if line.startswith("installed "))
+    return Component(source, version, f"pkg:deb/debian/{source}@{version}", (root / "usr/share/doc" / package / "copyright",))
 
 
 def swift() -> Component:
@@ -70,14 +78,15 @@ def swift() -> Component:
 
 
 @cache
-def all_components(programs: tuple[str, ...]) -> tuple[Component, ...]:
-    return (*packages(list(programs)), *libraries(), swift())
+def all_components(programs: tuple[str, ...], build: Build) -> tuple[Component, ...]:
+    system = [library(name, build.sysroot or Path("/")) for name in SYSTEM_LIBRARIES]
+    return (*packages(list(programs), build), *system, library("swiftlang", build.sysroot) if build.sysroot else swift())
 
 
-def bill(programs: tuple[str, ...], version: str, time: str) -> str:
+def bill(programs: tuple[str, ...], build: Build, version: str, time: str) -> str:
     """A CycloneDX bill of materials."""
     product = {"type": "application", "name": "swift-etcd", "version": version, "bom-ref": "swift-etcd"}
-    found = [component.entry() for component in all_components(programs)]
+    found = list({component.url: component.entry() for component in all_components(programs, build)}.values())
     return json.dumps({
         "bomFormat": "CycloneDX", "specVersion": "1.5", "version": 1,
         "metadata": {"timestamp": time, "component": product}, "components": found,
@@ -85,11 +94,11 @@ def bill(programs: tuple[str, ...], version: str, time: str) -> str:
     }, indent=1) + "\n"
 
 
-def licences(programs: tuple[str, ...]) -> str:
+def licences(programs: tuple[str, ...], build: Build) -> str:
     """Ours and all others', each once."""
     text = "swift-etcd is under the Apache License 2.0. Its programs contain these works, under the licences that follow:\n\n"
     by_text: dict[str, list[str]] = {(ROOT / "LICENSE").read_text(): ["swift-etcd"]}
-    for component in all_components(programs):
+    for component in all_components(programs, build):
         for path in component.licences:
             by_text.setdefault(path.read_text(errors="replace"), []).append(f"{component.name} {component.version}")
     for licence, names in by_text.items():
