@@ -49,7 +49,7 @@ final class MemberProcess {
 
     /// What waits for the loop, by ticket.
     private var calls: [UInt32: WaitingCall] = [:]
-    private let keepAlives = KeepAliveStreams()
+    private var keepAlives = KeepAliveStreams()
     private var reads: [UInt32: (EtcdError?) -> Void] = [:]
     private var lastTicket: UInt32 = 0
     var requests: RequestBudget
@@ -137,7 +137,7 @@ final class MemberProcess {
     }
 
     func send(_ event: Event) {
-        mailbox.append(event)
+        if isAlive { mailbox.append(event) }
         wake(at: simulator.now + random.delay(around: 20))
     }
 
@@ -418,6 +418,9 @@ final class MemberProcess {
     func end() {
         isAlive = false
         endCalls()
+        // These hold closures that hold the process.
+        (keepAlives, backendWork.beforeDefragmentation) = (KeepAliveStreams(), [])
+        _ = takeLate()
     }
 
     /// Whoever waits for this process waits no more.

@@ -34,7 +34,7 @@ extension MemberProcess {
         let call = openCall { held = nil }
         return Self.reply { [weak self] value in
             self?.closeCall(call)
-            held?(value)
+            held.take()?(value)
         }
     }
 

@@ -242,7 +242,7 @@ final class SimulatedMachine {
     /// The end of the world: the process is let go, without a note.
     func discard() {
         (process ?? stopping)?.end()
-        (process, stopping, repair) = (nil, nil, nil)
+        (process, stopping, repair, beforeStart) = (nil, nil, nil, nil)
     }
 
     /// The power goes: what was not synchronised is lost in part.

@@ -45,6 +45,23 @@ package struct Simulation {
         return report
     }
 
+    /// Runs a seed, and checks that nothing of it stays in memory: one program runs thousands. Each process holds its machine.
+    package static func run(seed: UInt64, settings: SimulationSettings, trace: ((String) -> Void)?) throws
+        -> SimulationReport
+    {
+        func runAndRelease() throws -> (SimulationReport, [() -> Int?]) {
+            let simulation = try Simulation(seed: seed, settings: settings, trace: trace)
+            return (
+                simulation.run(), simulation.world.machines.map { machine in { [weak machine] in machine?.number } }
+            )
+        }
+        var (report, machines) = try runAndRelease()
+        if report.violation == nil, let number = machines.compactMap({ $0() }).first {
+            report.violation = "a reference cycle keeps m\(number) in memory"
+        }
+        return report
+    }
+
     private func runWithOperator(_ ledger: Ledger) -> SimulationReport {
         let actions = OperatorRun(world: world, ledger: ledger, faults: faults).run()
         var report = SimulationReport(seed: seed, recorder: world.recorder)

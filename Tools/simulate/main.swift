@@ -102,7 +102,7 @@ runningSeeds.tellOnTrap()
     do {
         if settings.isOfClients { return try ClientSimulation(seed: seed, trace: trace ? { print($0) } : nil).run() }
         if settings.isOfStandby { return StandbySimulation(seed: seed).run() }
-        return try Simulation(seed: seed, settings: settings, trace: trace ? { print($0) } : nil).run()
+        return try Simulation.run(seed: seed, settings: settings, trace: trace ? { print($0) } : nil)
     } catch {
         fail("simulate: seed \(seed): \(error)\n")
     }
