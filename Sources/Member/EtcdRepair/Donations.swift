@@ -6,6 +6,8 @@ import EtcdInvariants
 /// overruled only by an independent majority of two or more. The store travels as any snapshot does.
 struct Donations {
     private enum Stage {
+        /// The member has entries that this one lacks, which may only be deposed, or have yet to apply them.
+        case behind(Ticket)
         case catchingUp(Ticket)
         /// With the facts at its start.
         case comparing(HashPoll, Integrity.Facts)
@@ -18,6 +20,8 @@ struct Donations {
         var stage = Stage.pausing(until: .min, .failed)
         var attempts: Int64 = 0
         var needsIndependence = false
+        /// Whether a quorum has confirmed, during this repair, that all committed entries are applied here.
+        var hasCaughtUp = false
         /// What the member is told while an attempt is under way. It keeps waiting for a person until one succeeds.
         var interim = StoreOffer.comparing
 
@@ -48,7 +52,7 @@ struct Donations {
         all.contains { member, donation in
             switch donation.stage {
             case .catchingUp, .comparing: true
-            case .sending, .pausing: receivers.contains(member)
+            case .behind, .sending, .pausing: receivers.contains(member)
             }
         }
     }
@@ -60,20 +64,22 @@ struct Donations {
         if facts.removed.contains(member) { return .removed }
         guard facts.isLeader, let lineage = facts.position.lineage else { return .notLeader(leader: leaderURLs) }
         guard facts.otherMembers.contains(member) else { return .notAMember }
-        if let relation = request.refusal(of: lineage) {
-            // The member may have applied entries that this leader has yet to.
-            let mayFollow = lineage.through < request.lineage.through && request.lineage.through <= facts.lastIndex
-            return relation == .unknown && mayFollow ? .noMajority : .otherHistory(relation)
-        }
-        guard facts.fileSize <= request.room else { return .noRoom(bytes: facts.fileSize) }
         all = all.filter { facts.otherMembers.contains($0.key) }
         var donation =
             all[member].flatMap { $0.repair == request.repair ? $0 : nil } ?? Donation(repair: request.repair)
         defer { all[member] = donation }
+        if let relation = request.refusal(of: lineage) {
+            guard relation == .unknown, lineage.through < request.lineage.through, !donation.hasCaughtUp else {
+                return .otherHistory(relation)
+            }
+            if case .behind = donation.stage {} else { donation.stage = .behind(out.order(.catchUp)) }
+            return .noMajority
+        }
+        guard facts.fileSize <= request.room else { return .noRoom(bytes: facts.fileSize) }
         donation.needsIndependence = request.damage != .corrupt && !request.isDecided
         if !donation.needsIndependence, donation.interim != .comparing { donation = Donation(repair: request.repair) }
         switch donation.stage {
-        case .catchingUp, .comparing: return donation.interim
+        case .behind, .catchingUp, .comparing: return donation.interim
         case .sending:
             if !facts.receivers.contains(member) {
                 donation.stage = .pausing(until: facts.now + donation.backoff, .failed)
@@ -90,6 +96,9 @@ struct Donations {
     mutating func take(_ ticket: Ticket, _ result: Integrity.Result, _ facts: Integrity.Facts, _ out: inout Outbox) {
         for (member, donation) in all {
             switch donation.stage {
+            case .behind(ticket):
+                if case .done = result { all[member]?.hasCaughtUp = true }
+                all[member]?.stage = .pausing(until: .min, .noMajority)
             case .catchingUp(ticket):
                 guard case .done = result else {
                     all[member]?.stage = .pausing(until: facts.now + donation.backoff, .noMajority)
@@ -118,7 +127,7 @@ struct Donations {
                 } else {
                     all[member]?.stage = .comparing(poll, earlier)
                 }
-            case .catchingUp, .sending, .pausing: continue
+            case .behind, .catchingUp, .sending, .pausing: continue
             }
         }
     }

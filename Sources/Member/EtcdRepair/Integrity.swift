@@ -35,8 +35,6 @@ package struct Integrity {
         package var isRewritten = false
         /// The first entry that can be sent. A member that is further behind needs a snapshot.
         package var firstIndex: UInt64 = 1
-        /// Where the log ends.
-        package var lastIndex: UInt64 = 0
         /// The members to which a snapshot is on its way.
         package var receivers: Set<UInt64> = []
         package var fileSize = 0

@@ -31,6 +31,7 @@ private struct Scene {
     var peersPasswords: UInt64?
     var peersRecords: UInt64?
     var peersMembers: UInt64?
+    var hasQuorum = true
     var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5, isConfirmed: true))
     private var integrity: Integrity
     private var due: [(time: Int64, ticket: Ticket, work: Integrity.Work)] = []
@@ -93,7 +94,8 @@ private struct Scene {
     /// This member's hash is 7.
     private func result(of work: Integrity.Work) -> Integrity.Result {
         switch work {
-        case .pause, .catchUp: return .done
+        case .pause: return .done
+        case .catchUp: return hasQuorum ? .done : .failed
         case .digest(let span): return .digest(HistoryDigest(base: span.after ?? -1, hash: 7))
         case .hashStore: return .ownHash(RevisionHash(hash: 7, revision: 5, compactRevision: -1, currentRevision: 5))
         case .listCompactionHashes: return .compactionHashes([])
@@ -380,10 +382,17 @@ private struct Scene {
         #expect(scene.pass(seconds: 1) == expected)
     }
 
-    @Test(arguments: [(2, .otherHistory(.unknown)), (3, .noMajority)] as [(UInt64, StoreOffer)])
-    func aLeaderAsksForNoDecisionOverEntriesThatItHasYetToApply(lastIndex: UInt64, expected: StoreOffer) {
+    /// A leader whose cluster has lost the member's last entry, one that had yet to apply it, and one that is deposed.
+    @Test(
+        arguments: [(true, ".a", .otherHistory(.unknown)), (true, ".ab", .comparing), (false, ".a", .noMajority)]
+            as [(Bool, String, StoreOffer)])
+    func aLeaderAsksForNoDecisionOverEntriesBeforeItHasCaughtUp(hasQuorum: Bool, applied: String, expected: StoreOffer)
+    {
         var scene = Scene(.down, .ours(hash: 7), leader: 1)
-        scene.facts.lastIndex = lastIndex
+        scene.hasQuorum = hasQuorum
+        #expect(scene.offer(to: Lineage(".ab")) == .noMajority)
+        #expect(scene.pass(seconds: 1) == [])
+        scene.facts.position.lineage = Lineage(applied)
         #expect(scene.offer(to: Lineage(".ab")) == expected)
     }
 

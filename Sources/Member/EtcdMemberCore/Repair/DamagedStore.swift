@@ -119,7 +119,6 @@ extension MemberCore {
         facts.isDamaged = isDamaged
         facts.isRewritten = history.record.isRewritten
         facts.firstIndex = firstAvailableIndex
-        facts.lastIndex = raft.basicStatus.lastIndex
         facts.receivers = Set(transfers.underWay.keys)
         facts.fileSize = applier.backend.fileSize
         facts.requestTimeout = settings.requestTimeout
