@@ -115,6 +115,9 @@ final class SimulatedMachine {
             configuration.forcesNewCluster = false
             if !world.settings.hasOperator {
                 checkChecksums(of: process)
+                // As a leader it could repair nobody who has stopped within that part.
+                let unseen = process.core.history.record.lineage.lastUnseen
+                world.recorder.check(unseen == 0, "m\(number) has lost its history up to entry \(unseen)")
                 world.observer.started(process)
             }
             process.checkStore(when: "start")

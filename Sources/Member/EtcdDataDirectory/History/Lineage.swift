@@ -68,7 +68,7 @@ package struct Lineage: Codable, Equatable, Sendable {
     /// The last entry that is accounted for.
     package private(set) var through: UInt64
     /// The last entry that was not seen, since it came in a snapshot without a lineage; 0 for none.
-    private var lastUnseen: UInt64 = 0
+    package private(set) var lastUnseen: UInt64 = 0
 
     package init(origin: UInt64?, through: UInt64 = 0) {
         self.origin = origin

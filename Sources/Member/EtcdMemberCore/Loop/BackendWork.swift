@@ -109,7 +109,8 @@ package final class BackendWork {
             try job.run(entering: entering)
             defragmentation?.follow(job)
             reached(.committed)
-            if let plan { save(plan.history, reached) } else if let unsavedHistory { save(unsavedHistory) { _ in } }
+            // A start replays no entry before the snapshot, so without their history there must be none.
+            if let plan { try write(plan.history) } else if let unsavedHistory { save(unsavedHistory) { _ in } }
             let snapshot = plan?.snapshot()
             if let snapshot {
                 reached(.madeSnapshot)
@@ -198,12 +199,16 @@ package final class BackendWork {
 
     private var history: HistoryFile { HistoryFile(beside: snapshots.path, on: disk) }
 
-    /// A start that finds an older record has its store confirmed again, and learns its history from the other members.
+    private func write(_ record: HistoryRecord) throws(DiskError) {
+        if record.opponents.isEmpty { try history.decision.remove() }
+        try history.write(record)
+        unsavedHistory = nil
+    }
+
+    /// A start that finds an older record has its store confirmed again.
     private func save(_ record: HistoryRecord, _ reached: (Stage) -> Void) {
         do {
-            if record.opponents.isEmpty { try history.decision.remove() }
-            try history.write(record)
-            unsavedHistory = nil
+            try write(record)
         } catch {
             unsavedHistory = record
             reached(.postponed(.history, error))
