@@ -89,9 +89,7 @@ final class MemberProcess {
         backendWork.work.scrub = Scrub(
             opened.core.applier.backend.scrubTarget, interval: machine.configuration.scrubMilliseconds,
             now: machine.clock, unixMilliseconds: unixMilliseconds, pace: thresholds.scrub)
-        watch = WatchWork(
-            clusterID: opened.clusterID, memberID: opened.memberID,
-            revision: opened.core.applier.store.currentRevision)
+        watch = WatchWork(opened, random: self.random)
     }
 
     // MARK: Time
@@ -337,6 +335,7 @@ final class MemberProcess {
         for (view, revision) in orders.applied.compactedViews { world.hashes.compacted(view, at: revision, on: self) }
         if !orders.applied.membership.isEmpty, !world.settings.hasOperator { world.observer.checkMembers(of: self) }
         for work in orders.backendWork { order(work) }
+        for event in orders.applied.forWatchers { post(withoutOldView(event)) }
         if orders.applied.restored { followRestoration() }
         deliver(orders.answers)
         if orders.hasTicked { checkWaiting() }
@@ -380,7 +379,7 @@ final class MemberProcess {
     /// The state machine is another one than before.
     private func followRestoration() {
         world.recorder.note(.snapshotInstalled, machine.number, core.appliedIndex)
-        watch.hasMissed = true
+        (watch.hasMissed, watch.owesAllEvents) = (true, false)
         sendToWatch(nil)
         order(.removeSentDatabases(below: core.snapshotIndex))
     }

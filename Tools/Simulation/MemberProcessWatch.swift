@@ -29,20 +29,29 @@ struct WatchWork {
     var postsAt: Int64 = 0
     var streams: [WatchStreamID: Stream] = [:]
     var lastStream: UInt64 = 0
+    /// Whether no compaction may cancel a watcher that was there before it: there is room, and no snapshot has skipped events.
+    var owesAllEvents: Bool
 
-    init(clusterID: UInt64, memberID: UInt64, revision: Int64) {
-        var options = WatchOptions(clusterID: clusterID, memberID: memberID)
+    init(_ member: OpenedMember, random: SimulationRandom) {
+        var random = random
+        var options = WatchOptions(clusterID: member.clusterID, memberID: member.memberID)
         // Small, so that streams are set aside, responses split and scans shared in a short run.
         options.streamByteLimit = 2_048
         options.sharedByteLimit = 6_000
-        (options.backlogResponses, options.backlogByteLimit) = (3, 4_000)
+        options.backlogResponses = 3
         options.crowdByteLimit = 3_000
         options.responseByteLimit = 512
         options.fragmentBytes = 300
         options.maximumScans = 2
         options.recentRevisions = 10
-        options.growthByteLimit = 4_096
-        loop = WatchLoop(options, currentRevision: revision, now: 0, progressInterval: 700)
+        options.quota = Int(member.core.settings.quotaBytes)
+        let isTight = random.one(in: 2)
+        if isTight { (options.backlogByteLimit, options.growthByteLimit) = (4_000, 4_096) }
+        owesAllEvents = !isTight && options.quota > options.growthByteLimit
+        let store = member.core.applier.store
+        loop = WatchLoop(
+            options, currentRevision: store.currentRevision, compactedRevision: store.compactedRevision, now: 0,
+            progressInterval: 700)
         loop.historyBytes = 400
         loop.briefResponses = 2
     }
@@ -123,13 +132,17 @@ extension MemberProcess {
             watch.hasMissed = true
             return sendToWatch(nil)
         }
-        // Readers see a view before its commits are posted. Changes of permissions would overtake late ones here, and cannot there.
+        post(.commits(commits, view))
+    }
+
+    func post(_ event: WatchLoop.Event) {
+        // Readers see a view before its events are posted. Changes of permissions would overtake late ones here, and cannot there.
         let time = world.simulator.now
         if world.workloads.contains(.sharedStreams), !world.workloads.contains(.permissions), random.one(in: 20) {
             watch.postsAt = max(watch.postsAt, time + random.delay(around: 10_000))
         }
-        guard watch.postsAt >= time else { return sendToWatch(.commits(commits, view)) }
-        later(watch.postsAt - time) { [self] in sendToWatch(.commits(commits, view)) }
+        guard watch.postsAt >= time else { return sendToWatch(event) }
+        later(watch.postsAt - time) { [self] in sendToWatch(event) }
     }
 
     /// Sends an event to the watchers' thread, or only wakes it.

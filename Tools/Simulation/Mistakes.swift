@@ -94,6 +94,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case repeatsColdResponses
     /// Forgets the events that it reads for watchers ahead of a compaction.
     case losesCompactedEvents
+    /// Gives watchers that lag the view from after a compaction.
+    case cancelsLaggingWatchers
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)
@@ -107,7 +109,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
         case .trustsSnapshotFile: .filling
         case .hashesDroppedRecords: .sparse
-        case .losesCompactedEvents: .sharedStreams
+        case .losesCompactedEvents, .cancelsLaggingWatchers: .sharedStreams
         case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries
         case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,
             .disarmsWithoutRoom, .overstatesAges:
@@ -129,6 +131,11 @@ struct MistakeMemory {
 }
 
 extension MemberProcess {
+    func withoutOldView(_ event: WatchLoop.Event) -> WatchLoop.Event {
+        guard makes(.cancelsLaggingWatchers), case .compacted(let revision, _) = event else { return event }
+        return .compacted(at: revision, before: core.applier.store.publisher.latest())
+    }
+
     func makes(_ mistake: Mistake) -> Bool { world.settings.mistake == mistake }
 
     /// The permissions by which clients are judged.

@@ -111,7 +111,9 @@ struct RecoveryDrill {
     private func watchedEvents(_ view: StoreView, from revision: Int64, _ trial: SweepTrial) throws -> [KeyValueModel
         .Event]
     {
-        let loop = WatchLoop(WatchOptions(clusterID: 1, memberID: 1), currentRevision: view.currentRevision, now: 0)
+        let loop = WatchLoop(
+            WatchOptions(clusterID: 1, memberID: 1), currentRevision: view.currentRevision,
+            compactedRevision: view.compactedRevision, now: 0)
         let stream = WatchStreamID(1)
         var request = WatchCreate(key: [0], rangeEnd: Array("~".utf8))
         request.startRevision = revision

@@ -12,6 +12,8 @@ final class WatchClient: SimulatedClient {
     private lazy var first = number.isMultiple(of: 2) ? "r" : "a"
     private lazy var end = number.isMultiple(of: 2) ? "s" : "e"
     private var session = 0
+    /// The member's compacted revision when it sent the first response of this session.
+    private var compactedAtStart: Int64?
     private var lastArrival: Int64 = 0
 
     override func begin() {
@@ -59,7 +61,7 @@ final class WatchClient: SimulatedClient {
         request.previousKeyValue = random.one(in: 3)
         request.fragments = random.one(in: 2)
         request.progressNotify = random.one(in: 2)
-        fragments = []
+        (fragments, compactedAtStart) = ([], nil)
         process.createWatch(request, on: id)
         if random.one(in: 2) { process.requestWatchProgress(on: id) }
         world.recorder.note(.watchOpened, -number, UInt64(process.machine.number), UInt64(bitPattern: next))
@@ -73,6 +75,9 @@ final class WatchClient: SimulatedClient {
                 stream = nil
                 connect()
             }
+        }
+        if session == self.session, compactedAtStart == nil {
+            compactedAtStart = process.core.applier.store.compactedRevision
         }
         let usual: Int64 = random.one(in: 20) ? 30_000 : 500
         lastArrival = max(lastArrival, world.simulator.now + random.delay(around: usual))
@@ -93,6 +98,10 @@ final class WatchClient: SimulatedClient {
             world.recorder.check(
                 response.compactRevision > next,
                 "c\(number)'s watch from \(next) was canceled with compact revision \(response.compactRevision)")
+            world.recorder.check(
+                !process.watch.owesAllEvents || next < compactedAtStart ?? 0,
+                "c\(number)'s watch from \(next) was canceled by a later compaction, though there was room for its events"
+            )
             // What was compacted away is lost to watchers; the rest is not.
             next = response.compactRevision
             return reconnect()

@@ -45,8 +45,10 @@ extension MemberCore {
         package var restored = false
         /// The state machine that it has replaced. Freeing a large one takes long.
         package var replaced: RestoredState?
-        /// The store before each compaction, to be hashed at the revision of the compaction; see ``Settings``.
+        /// The store before each compaction, to be hashed at the revision of the compaction.
         package var compactedViews: [(view: StoreView, revision: Int64)] = []
+        /// A ``WatchLoop/Event/compacted(at:before:)`` for each compaction and snapshot.
+        package var forWatchers: [WatchLoop.Event] = []
         /// Events on the log's disk.
         package var diskNotices: [DiskNotice] = []
         /// Set when this member must stop, and why: its log or database is damaged, or has an entry that it cannot

@@ -18,8 +18,6 @@ extension MemberCore {
         package var leaseCheckpoints = false
         /// What this member's server counts as when the cluster's version is decided.
         package var maximumClusterVersion = ClusterVersion.server
-        /// Whether ``Output/compactedViews`` is filled, so that members can compare their hashes of compactions.
-        package var keepsCompactedViews = false
         /// How many learners the cluster may have; the same on all members.
         package var maximumLearners = Cluster.defaultMaximumLearners
         /// How many entries before a snapshot stay in memory, so that a follower which is a little late gets entries

@@ -345,7 +345,7 @@ package final class MemberCore {
     package func process(now: Int64) -> Output {
         releaseHeld(now: now)
         superviseDisk()
-        applier.keepsCompactedViews = settings.keepsCompactedViews
+        applier.keepsCompactedViews = true
         applier.mayReadFile = mayUseStore
         var budget = workPerTurn
         repeat {
@@ -365,6 +365,9 @@ package final class MemberCore {
         output.counts = applier.takeCounts()
         noteSpaceTaken(now: now)
         output.compactedViews = applier.takeCompactedViews()
+        for (view, revision) in output.compactedViews {
+            output.forWatchers.append(.compacted(at: revision, before: view))
+        }
         publishView()
         output.readyReads += reads.takeReady(applied: appliedIndex)
         for token in reads.takeExpired(now: now) { output.failedReads.append((token, .timeout)) }

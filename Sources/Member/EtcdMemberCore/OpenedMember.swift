@@ -139,7 +139,6 @@ extension DataDirectory {
         settings.catchesUpFromWAL =
             surroundings.thresholds.catchesUpFromWAL
             ?? (settings.catchUpEntries >= MemberCore.Settings.usualCatchUpEntries)
-        settings.keepsCompactedViews = true
         settings.snapshotBytes = surroundings.thresholds.snapshotBytes
         settings.leaseCheckpoints = configuration.leaseCheckpoints.recorded
         return MemberCore(

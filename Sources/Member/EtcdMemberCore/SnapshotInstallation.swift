@@ -48,6 +48,8 @@ extension MemberCore {
         history.note(confState, at: place.index)
         lastAppliedTerm = place.term
         bytesSinceSnapshot = 0
+        output.forWatchers.append(
+            .compacted(at: applier.store.compactedRevision, before: applier.store.publisher.latest()))
         applier.store.publish()
         output.restored = true
     }

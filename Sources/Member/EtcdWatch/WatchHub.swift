@@ -41,9 +41,7 @@ package final class WatchHub {
     var reads: [ColdRead] = []
     var cold = ColdResponses()
     var chains: [Int32] = []
-    /// The newest view while watchers lag, and those that have begun to lag since by starting in the past.
-    var lastView: (any WatchHistory)?
-    var newcomers: [(stream: Int32, watchID: Int64)] = []
+    var compactedRevision: Int64
     /// Oldest first.
     var compacted: [CompactedHistory] = []
 
@@ -55,8 +53,9 @@ package final class WatchHub {
     package internal(set) var eventsSent: UInt64 = 0
 
     /// A hub without streams, for a store at `currentRevision`.
-    package init(options: WatchOptions, currentRevision: Int64) {
+    package init(options: WatchOptions, currentRevision: Int64, compactedRevision: Int64 = 0) {
         self.options = options
+        self.compactedRevision = compactedRevision
         self.currentRevision = currentRevision
         headers = HeaderEncoder(clusterID: options.clusterID, memberID: options.memberID)
         // One for the synced watchers, one per scan, and one that a gap can always take.
@@ -96,10 +95,9 @@ package final class WatchHub {
     /// A batch that does not directly follow the last one is treated as the end of a gap.
     package func commit(revision: Int64, changes: [WatchChange], history: any WatchHistory) {
         guard revision > currentRevision else { return }
-        defer { remember(history) }
         let start = changes.firstIndex { $0.revision > currentRevision } ?? changes.endIndex
         guard joinsOn(changes[start...], through: revision) else {
-            gap(currentRevision: revision, history: history)
+            gap(currentRevision: revision)
             return
         }
         var (batchStart, revisionStart) = (start, start)
@@ -128,14 +126,11 @@ package final class WatchHub {
 
     /// Records that batches up to `currentRevision` were dropped, or that the store was replaced: every synced watcher
     /// reads what it missed from history.
-    package func gap(currentRevision revision: Int64, history: any WatchHistory) {
+    package func gap(currentRevision revision: Int64) {
         guard revision > currentRevision else { return }
         let missed = currentRevision + 1
         currentRevision = revision
-        defer {
-            remember(history)
-            reportAwaitedProgress()
-        }
+        defer { reportAwaitedProgress() }
         guard indexes[syncedIndex].members.count > 0 else { return }
         becomeLagging(indexes[syncedIndex].members)
         if let spare = freeIndexes.popLast() {

@@ -51,11 +51,12 @@ extension WatchHub {
     func backlogHasRoom(_ stream: Int32) -> Bool {
         let free = options.backlogByteLimit - backlogMemory.bytes
         if streams[Int(stream)].backlog.count < options.backlogResponses { return free > 0 }
-        return !compacted.isEmpty && streams[Int(stream)].backlogBytes < free
+        return !compacted.isEmpty && streams[Int(stream)].backlogMemory.bytes < free
     }
 
     func countInBacklog(_ delivery: WatchDelivery, of stream: Int32, _ change: Int) {
         backlogMemory.count(delivery, change)
+        streams[Int(stream)].backlogMemory.count(delivery, change)
         streams[Int(stream)].backlogBytes += change * delivery.charge
     }
 

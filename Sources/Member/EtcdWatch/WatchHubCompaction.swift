@@ -9,42 +9,27 @@ struct CompactedHistory {
 }
 
 extension WatchHub {
-    /// Whether ``follow(_:)`` is due before each step, and now and then without one.
-    package var followsStore: Bool { slowWatcherCount > 0 || lastView != nil }
-
+    /// Whether ``follow(_:)`` is due now and then, even without a step.
     package var readsCompactedHistory: Bool { !compacted.isEmpty }
 
-    /// Takes the store's newest view, and notices a compaction since the last one.
-    package func follow(_ newest: any WatchHistory) {
-        if let lastView, newest.compactedRevision > lastView.compactedRevision {
-            compacted.append(
-                CompactedHistory(history: lastView, through: min(newest.compactedRevision, lastView.currentRevision)))
-            for stream in streams.indices where streams[stream].laggingCount > 0 && backlogHasRoom(Int32(stream)) {
-                unblock(Int32(stream))
-            }
+    /// The store was compacted at `revision`, or replaced by one that is. The hub must be told of each such case, in order.
+    package func compact(at revision: Int64, before history: any WatchHistory) {
+        guard revision > compactedRevision else { return }
+        compactedRevision = revision
+        guard table.count > 0 else { return }
+        compacted.append(CompactedHistory(history: history, through: min(revision, history.currentRevision)))
+        for stream in streams.indices where streams[stream].isBlocked || streams[stream].laggingCount > 0 {
+            if backlogHasRoom(Int32(stream)) { unblock(Int32(stream)) }
         }
-        // These may have asked after the compaction.
-        for (stream, watchID) in exchange(&newcomers, with: []) {
-            guard let slot = streams[Int(stream)].watchers[watchID], table[slot].needed < newest.compactedRevision,
-                table[slot].place != .index(UInt8(syncedIndex))
-            else { continue }
-            cancel(slot, compactedRevision: newest.compactedRevision)
-        }
+    }
+
+    /// Releases the old views that are read no more, or cost too much. Returns the view for the next step: the newest one whose
+    /// compactions the hub knows.
+    package func follow(_ newest: any WatchHistory) -> (any WatchHistory)? {
         while let old = compacted.first, !isReading(through: old.through) || !mayKeep(old.history, beside: newest) {
             compacted.removeFirst()
         }
-        lastView = slowWatcherCount > 0 ? newest : nil
-    }
-
-    /// Takes a view that came with changes. A compaction may follow before ``follow(_:)`` does.
-    func remember(_ view: any WatchHistory) {
-        guard slowWatcherCount > 0 else { return }
-        if let lastView,
-            lastView.compactedRevision != view.compactedRevision || lastView.currentRevision > view.currentRevision
-        {
-            return
-        }
-        lastView = view
+        return newest.compactedRevision > compactedRevision ? compacted.last?.history : newest
     }
 
     /// An old view keeps the pages that are freed, so the file may grow instead.
@@ -53,11 +38,11 @@ extension WatchHub {
         return newest.fileSize - old.fileSize <= min(options.growthByteLimit, room / 4)
     }
 
+    /// Whether a watcher needs a revision up to this one, and does not wait for its client.
     private func isReading(through revision: Int64) -> Bool {
-        guard slowWatcherCount > 0 else { return false }
-        return scans.contains { $0.cursor <= revision }
-            || streams.contains { !$0.isBlocked && $0.unfinished?.revision ?? .max <= revision }
-            || waiting.members(in: table).contains { table[$0].needed <= revision }
+        func needs(_ list: WatcherList) -> Bool { list.members(in: table).contains { table[$0].needed <= revision } }
+        return currentRevision < revision || scans.contains { $0.cursor <= revision } || needs(waiting)
+            || streams.contains { !$0.isBlocked && ($0.unfinished?.revision ?? .max <= revision || needs($0.setAside)) }
     }
 
     /// The view in which to read from `revision` on.

@@ -40,8 +40,7 @@ extension WatchHub {
             let id = streams[Int(stream)].id
         else { return }
         let slot = response.watcher
-        let history = view(
-            from: response.revision, newest: newest)
+        let history = view(from: response.revision, newest: newest)
         guard history.compactedRevision <= response.revision else {
             return cancel(slot, compactedRevision: history.compactedRevision)
         }

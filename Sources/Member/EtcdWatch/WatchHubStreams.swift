@@ -45,7 +45,9 @@ extension WatchHub {
             return refuse(stream, reason: "mvcc: duplicate watch ID provided on the WatchStream")
         }
         let watchID = request.watchID != 0 ? request.watchID : freeWatchID(stream)
-        let now = request.startRevision == 0 ? request.askedAt ?? currentRevision : nil
+        // A compaction may have overtaken the request.
+        let earliest = min(compactedRevision - 1, currentRevision)
+        let now = request.startRevision == 0 ? max(request.askedAt ?? currentRevision, earliest) : nil
         let needed = now.map { $0 + 1 } ?? request.startRevision
         let firstReport = now ?? request.startRevision
         let slot = table.insert(
@@ -65,9 +67,9 @@ extension WatchHub {
         } else {
             streams[Int(stream)].laggingCount += 1
             slowWatcherCount += 1
-            newcomers.append((stream, watchID))
             enrol(slot)
         }
+        if now == nil, needed < compactedRevision { cancel(slot, compactedRevision: compactedRevision) }
     }
 
     /// Refuses a watch that the server does not allow, for example for lack of permission.

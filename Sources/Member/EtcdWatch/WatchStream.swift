@@ -11,7 +11,9 @@ struct WatchStream {
     /// Whether more than the limit is pending. Further responses wait in the backlog.
     var isFull = false
     var backlog: [WatchDelivery] = []
+    /// What the backlog takes on the wire, and in memory.
     var backlogBytes = 0
+    var backlogMemory = BacklogMemory()
     /// What is unwritten up to the end of the last response of a replay.
     var bytesThroughReplay = 0
     var isTurnOfLongestReplay = false

@@ -76,7 +76,7 @@ struct Transcript {
             hub.commit(revision: revision, changes: store.posted(after: revision - 1), history: store)
         case "again": hub.commit(revision: store.currentRevision, changes: store.posted(after: 1), history: store)
         case "unposted": for operation in Self.operations(rest) { store.apply([operation]) }
-        case "gap": hub.gap(currentRevision: store.currentRevision, history: store)
+        case "gap": hub.gap(currentRevision: store.currentRevision)
         case "compact": store.compact(at: try #require(Int64(rest)))
         case "stall": stalled[stream.rawValue] = 0
         case "resume": hub.streamWritten(stream, bytes: stalled.removeValue(forKey: stream.rawValue) ?? 0)

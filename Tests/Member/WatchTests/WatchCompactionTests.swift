@@ -3,6 +3,12 @@ import Testing
 @testable import EtcdWatch
 
 extension WatchHub {
+    func compact(_ store: inout TestStore, at revision: Int64) {
+        let before = store
+        store.compact(at: revision)
+        compact(at: revision, before: before)
+    }
+
     /// The output, after its reads from the disk.
     func drainCompleted() -> [WatchDelivery] {
         for read in cold.drainReads() { finish(read.run()) }
@@ -41,16 +47,15 @@ extension WatchHub {
         }
         if start == .beforeTheCompaction { hub.create(request, on: stream) }
         try settle(hub)
-        store.compact(at: store.currentRevision)
+        hub.compact(&store, at: store.currentRevision)
         return hub
     }
 
     private func settle(_ hub: WatchHub) throws {
         while true {
             for read in hub.drainReads() { hub.finish(read.run()) }
-            hub.follow(store)
-            guard hub.needsCatchUp else { return }
-            try hub.catchUpStep(history: store, byteBudget: 300)
+            guard let history = hub.follow(store), hub.needsCatchUp else { return }
+            try hub.catchUpStep(history: history, byteBudget: 300)
         }
     }
 
@@ -100,9 +105,55 @@ extension WatchHub {
         hub.openStream(stream)
         for _ in 0..<2 { hub.create(request, on: stream) }
         for _ in 0..<3 { store.apply((0..<50).map { ("k\($0)", "v") }) }
-        store.compact(at: store.currentRevision)
+        hub.compact(&store, at: store.currentRevision)
         hub.commit(revision: store.currentRevision, changes: store.posted(after: 1), history: store)
         #expect(try read(hub).flatMap(\.events).count == 300)
+    }
+
+    @Test(arguments: Start.allCases, [false, true])
+    mutating func compactionsThatAreAppliedTogetherTakeNothing(start: Start, arePosted: Bool) throws {
+        let hub = try paused(start, .plain)
+        for _ in 0..<3 {
+            for _ in 0..<10 { store.apply([("a", "v")]) }
+            hub.compact(&store, at: store.currentRevision)
+        }
+        hub.commit(revision: store.currentRevision, changes: arePosted ? store.posted(after: 32) : [], history: store)
+        #expect(try read(hub).flatMap(\.events).count == 120)
+    }
+
+    @Test mutating func aCompactionThatReadersSeeFirstTakesNothing() throws {
+        let hub = WatchHub(options: WatchOptions(clusterID: 1, memberID: 1), currentRevision: 1)
+        hub.openStream(stream)
+        hub.create(WatchCreate(key: [0x61]), on: stream)
+        for _ in 0..<10 { store.apply([("a", "v")]) }
+        let before = store
+        store.compact(at: 11)
+        hub.gap(currentRevision: 11)
+        try settle(hub)
+        hub.compact(at: 11, before: before)
+        #expect(try read(hub).flatMap(\.events).count == 10)
+    }
+
+    @Test mutating func aValueThatManyWatchersOfAStreamGetTakesItsRoomOnce() throws {
+        var options = WatchOptions(clusterID: 1, memberID: 1)
+        (options.streamByteLimit, options.backlogResponses, options.backlogByteLimit) = (5_000, 5, 200_000)
+        let hub = WatchHub(options: options, currentRevision: 1)
+        hub.openStream(stream)
+        for _ in 0..<100 { hub.create(WatchCreate(key: [0x61]), on: stream) }
+        store.apply([("a", String(repeating: "v", count: 10_000))])
+        store.apply([("b", "v")])
+        hub.commit(revision: 3, changes: store.posted(after: 1), history: store)
+        hub.compact(&store, at: 3)
+        #expect(try read(hub).flatMap(\.events).count == 100)
+    }
+
+    @Test mutating func aWatchFromNowThatACompactionOvertakesBeginsThere() throws {
+        let hub = try paused(.beforeTheChanges, .plain)
+        _ = try read(hub)
+        var late = WatchCreate(key: [0x61])
+        late.askedAt = 20
+        hub.create(late, on: stream)
+        #expect(try read(hub).flatMap(\.events).map(\.keyValue.modRevision) == [32])
     }
 
     @Test mutating func aWatchThatIsAskedForAfterTheCompactionGetsNothingOfIt() throws {

@@ -17,6 +17,8 @@ import Testing
 private struct Expectation {
     var request: WatchCreate
     var start: Int64
+    /// It began at history that was there, and backlogs have room for all.
+    var isOwedAll: Bool
     /// How many of the store's changes the watcher has been seen to be through with.
     var position = 0
     var lastReceived: Int64 = 0
@@ -44,7 +46,7 @@ private struct WatchSchedule {
     private let hub: WatchHub
     private var store = TestStore()
     /// Requests in the order of asking, for the answers that are to come.
-    private var asked: [UInt64: [WatchCreate]] = [:]
+    private var asked: [UInt64: [(request: WatchCreate, compacted: Int64)]] = [:]
     private var watchers: [Name: Expectation] = [:]
     private var pending: [UInt64: Int] = [:]
     private var stalled: Set<UInt64> = []
@@ -73,7 +75,7 @@ private struct WatchSchedule {
         switch Int.random(in: 0..<100, using: &random) {
         case 0..<35: change(revisions: Int.random(in: 1...3, using: &random), posted: true)
         case 35..<40: change(revisions: Int.random(in: 1...3, using: &random), posted: false)
-        case 40..<43: hub.gap(currentRevision: store.currentRevision, history: store)
+        case 40..<43: hub.gap(currentRevision: store.currentRevision)
         case 43..<55: create(on: stream)
         case 55..<58: cancel(on: stream)
         case 58..<60:
@@ -88,10 +90,10 @@ private struct WatchSchedule {
         case 66..<74: resume(stream)
         case 74..<78: finishReads()
         case 78..<92:
-            hub.follow(store)
+            _ = hub.follow(store)
             try hub.catchUpStep(history: store, byteBudget: Int.random(in: 1...200, using: &random))
         case 92..<94:
-            store.compact(at: Int64.random(in: 1...store.currentRevision, using: &random))
+            hub.compact(&store, at: Int64.random(in: 1...store.currentRevision, using: &random))
         case 94..<97: hub.requestProgress(on: id)
         default: hub.progressTick(on: id)
         }
@@ -100,20 +102,20 @@ private struct WatchSchedule {
 
     /// Lets every client read on and every watcher catch up, then compares all of them.
     mutating func finish() throws {
-        hub.gap(currentRevision: store.currentRevision, history: store)
+        hub.gap(currentRevision: store.currentRevision)
         var rounds = 0
         repeat {
             for stream in UInt64(1)...4 { resume(stream) }
             finishReads()
-            hub.follow(store)
+            _ = hub.follow(store)
             while try hub.catchUpStep(history: store, byteBudget: 100) { try receive() }
             try receive()
             rounds += 1
         } while (hub.slowWatcherCount > 0 || !asked.values.allSatisfy(\.isEmpty)) && rounds < 10_000
         #expect(hub.slowWatcherCount == 0, "seed \(seed): every watcher catches up in the end")
         #expect(hub.watcherCount == watchers.count)
-        hub.follow(store)
-        #expect(!hub.followsStore && hub.compacted.isEmpty && hub.backlogMemory.bytes == 0)
+        _ = hub.follow(store)
+        #expect(hub.compacted.isEmpty && hub.backlogMemory.bytes == 0)
         for name in watchers.keys { try check(name, through: store.currentRevision, "at the end") }
     }
 
@@ -155,7 +157,7 @@ private struct WatchSchedule {
         request.progressNotify = Bool.random(using: &random)
         request.fragments = Bool.random(using: &random)
         hub.openStream(WatchStreamID(stream))
-        asked[stream, default: []].append(request)
+        asked[stream, default: []].append((request, store.compactedRevision))
         hub.create(request, on: WatchStreamID(stream))
     }
 
@@ -206,12 +208,16 @@ private struct WatchSchedule {
             let request = asked[response.stream]?.removeFirst()
             guard !response.canceled else { return }
             #expect(watchers[name] == nil, "seed \(seed): a watch id is given once")
-            let created = try #require(request)
+            let (created, compacted) = try #require(request)
+            let start = created.startRevision == 0 ? response.revision + 1 : created.startRevision
             watchers[name] = Expectation(
-                request: created, start: created.startRevision == 0 ? response.revision + 1 : created.startRevision)
+                request: created, start: start, isOwedAll: start >= compacted && hub.options.backlogByteLimit > 1_000)
         } else if response.canceled {
             #expect(watchers[name] != nil)
-            if response.compactRevision != 0 { try checkCompacted(name, at: response.compactRevision) }
+            if response.compactRevision != 0 {
+                try checkCompacted(name, at: response.compactRevision)
+                #expect(watchers[name]?.isOwedAll == false, "seed \(seed): cancelled though there was room")
+            }
             end(name)
         } else if response.watchID == ResponseHead.noWatcher {
             for other in watchers.keys where other.stream == response.stream {

@@ -38,8 +38,8 @@ package struct HeldCommits {
             if commits.isEmpty { commits = more } else { commits += more }
             view = newer
         case .open, .written, .missed, .read: loop.take(event)
-        case .close, .create, .refuse, .cancel, .progress, .access:
-            // What clients are told depends on what was committed before they asked.
+        case .close, .create, .refuse, .cancel, .progress, .access, .compacted:
+            // What clients are told depends on what was committed before they asked, and a later view may lack previous values.
             release(to: loop)
             loop.take(event)
         }

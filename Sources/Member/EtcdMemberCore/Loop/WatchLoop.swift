@@ -33,6 +33,8 @@ package final class WatchLoop {
         case commits([Commit], StoreView)
         /// Changes up to this view were not posted, or the store was replaced.
         case missed(StoreView)
+        /// The history below a revision is gone. Readers may see that earlier, and its last commits may come later.
+        case compacted(at: Int64, before: StoreView)
         /// The permissions from now on.
         case access(AuthState)
         /// One of ``Orders/reads`` has run.
@@ -55,7 +57,7 @@ package final class WatchLoop {
     private static let leastProgressInterval: Int64 = 100
     /// The approximate default interval.
     private static let standardProgressInterval: Int64 = 600_000
-    /// For how many milliseconds watchers that lag keep a view of the store: well within the time for which a compaction waits for one.
+    /// How often the cost of old views is checked, in milliseconds: well within the time for which a compaction waits for one.
     private static let viewInterval: Int64 = 100
 
     /// Identifies the owner of a stream that began while auth was disabled; nil if it has not logged in.
@@ -82,10 +84,10 @@ package final class WatchLoop {
     ///   - progressInterval: the interval of progress notifications to idle watchers, in milliseconds; 0 means etcd's.
     ///   - countRead: called for each value that is read from the store because a watcher wants the previous value.
     package init(
-        _ options: WatchOptions, currentRevision: Int64, now: Int64, progressInterval: Int64 = 0,
-        countRead: @escaping @Sendable () -> Void = {}
+        _ options: WatchOptions, currentRevision: Int64, compactedRevision: Int64 = 0, now: Int64,
+        progressInterval: Int64 = 0, countRead: @escaping @Sendable () -> Void = {}
     ) {
-        hub = WatchHub(options: options, currentRevision: currentRevision)
+        hub = WatchHub(options: options, currentRevision: currentRevision, compactedRevision: compactedRevision)
         self.countRead = countRead
         self.now = now
         self.progressInterval =
@@ -101,7 +103,7 @@ package final class WatchLoop {
 
     /// When the next turn is due if no event arrives; 0 for at once.
     package var deadline: Int64 {
-        hub.needsCatchUp ? 0 : min(nextProgress, hub.followsStore ? now + Self.viewInterval : .max)
+        hub.needsCatchUp ? 0 : min(nextProgress, readsCompactedHistory ? now + Self.viewInterval : .max)
     }
 
     /// Whether the next turn has only a few responses to hand out, and neither reads the history nor reports progress to all.
@@ -138,7 +140,8 @@ package final class WatchLoop {
             reviewAccess()
             let changes = commits.flatMap { $0.changes.map(WatchChange.init) }
             hub.commit(revision: view.currentRevision, changes: changes, history: history(view))
-        case .missed(let view): hub.gap(currentRevision: view.currentRevision, history: history(view))
+        case .missed(let view): hub.gap(currentRevision: view.currentRevision)
+        case .compacted(let revision, let view): hub.compact(at: revision, before: history(view))
         case .access(let state): access.change(to: state)
         case .read(let read): hub.finish(read)
         }
@@ -152,13 +155,7 @@ package final class WatchLoop {
             nextProgress = now + progressInterval
             for id in streams.sorted(by: Self.isBefore) { hub.progressTick(on: id) }
         }
-        // A turn that was to be brief leaves the work that a compaction brings to the next one.
-        let needsCatchUp = hub.needsCatchUp
-        if needsCatchUp || hub.followsStore {
-            let view = newest()
-            hub.follow(history(view))
-            if needsCatchUp { catchUp(view) }
-        }
+        if hub.needsCatchUp || readsCompactedHistory, let history = hub.follow(history(newest())) { catchUp(history) }
         (pending.deliveries, pending.reads) = (hub.drainOutput(), hub.drainReads())
         defer { pending = Orders() }
         return pending
@@ -190,9 +187,9 @@ package final class WatchLoop {
         pending.taken.sort { Self.isBefore($0.stream, $1.stream) }
     }
 
-    private func catchUp(_ view: StoreView) {
+    private func catchUp(_ history: any WatchHistory) {
         do {
-            try hub.catchUpStep(history: history(view), byteBudget: historyBytes)
+            try hub.catchUpStep(history: history, byteBudget: historyBytes)
         } catch {
             // The store's history is damaged: no watcher can be served any more. On this code clients resume at another member.
             let reason = EtcdError(.unavailable, "etcdserver: \(error)")

@@ -314,6 +314,7 @@ final class MemberThread: @unchecked Sendable {
         logMembership(orders.applied.membership)
         followMembership(orders.applied.membership)
         giveBackendWork(orders)
+        for event in orders.applied.forWatchers { running.watch.send(event) }
         if orders.applied.restored { followRestoration() }
         for (view, revision) in orders.applied.compactedViews { running.hashes.noteCompaction(view, at: revision) }
         updateStatus(orders)

@@ -139,7 +139,8 @@ final class WatchThread: Sendable {
     func start(_ options: WatchOptions, progressEvery interval: Int64) -> ServiceThread {
         ServiceThread("etcd-watch") { [self] in
             let loop = WatchLoop(
-                options, currentRevision: publisher.latest().currentRevision, now: Clock.milliseconds,
+                options, currentRevision: publisher.latest().currentRevision,
+                compactedRevision: publisher.latest().compactedRevision, now: Clock.milliseconds,
                 progressInterval: interval, countRead: { [reads = metrics.store.ranges] in reads.add() })
             let run = Run(loop, self)
             self.run = run
