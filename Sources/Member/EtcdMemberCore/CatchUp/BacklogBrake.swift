@@ -1,6 +1,6 @@
 import EtcdBackend
 
-/// Keeps a member that applies a backlog from outrunning the compactions in it. Its file would take history that the others have
+/// Keeps a follower that applies a backlog from outrunning the compactions in it. Its file would take history that the others have
 /// dropped long ago, and raise NOSPACE for all. It waits only where that is the alternative.
 struct BacklogBrake {
     /// Of the backend's commit in progress.
@@ -12,19 +12,24 @@ struct BacklogBrake {
 
     /// Whether the next entry waits for the running compaction: it would grow the file beyond half of the quota, and the backlog beyond
     /// all of it. That is `bytes` here, and `entries` that have yet to arrive.
-    func holds(_ backend: Backend, quota: Int, bytes: Int, entries: UInt64) -> Bool {
-        guard backend.fileSize < quota, !backend.isWithinEntry else { return false }
+    func holds(_ file: (size: Int, inUse: Int, pending: Int), quota: Int, bytes: Int, entries: UInt64) -> Bool {
         // Pages may be a third empty.
-        let used = backend.sizeInUse + (committingBytes + backend.pendingBytes) * 3 / 2
+        let used = file.inUse + (committingBytes + file.pending) * 3 / 2
         let backlog = (bytes + Int(Int32(clamping: entries)) * meanBytes) * 3 / 2
-        return used >= max(backend.fileSize, quota / 2) && used + backlog >= quota
+        // With less, the store is simply full. NOSPACE then leaves reads and deletions their turn.
+        guard backlog >= quota / 8, file.size < quota else { return false }
+        return used >= max(file.size, quota / 2) && used + backlog >= quota
     }
 }
 
 extension MemberCore {
     var isBraked: Bool {
-        guard applier.store.compactionPending, !applier.isOutOfSpace else { return false }
+        guard applier.store.compactionPending, !applier.isOutOfSpace, !isLeader, case let backend = applier.backend,
+            !backend.isWithinEntry
+        else { return false }
         let missing = announcedCommit - min(announcedCommit, committedIndex)
-        return brake.holds(applier.backend, quota: Int(quota.bytes), bytes: committed.bytes, entries: missing)
+        return brake.holds(
+            (backend.fileSize, backend.sizeInUse, backend.pendingBytes), quota: Int(quota.bytes),
+            bytes: committed.bytes, entries: missing)
     }
 }
