@@ -124,6 +124,15 @@ def test_an_interrupted_run_cleans_up(member_with, running, step, percent):
     assert_only(member)
 
 
+def test_a_run_that_nobody_reads_cleans_up(member_with, running):
+    member = member_with().start()
+    run = running(member, "Playing")
+    run.stdout.close()
+    run.stderr.close()
+    assert run.wait(settings.COMMAND_TIMEOUT) == -signal.SIGPIPE
+    assert_only(member)
+
+
 def test_a_change_that_it_did_not_make_fails_the_run(member_with, running):
     member = member_with().start()
     run = running(member, "Playing", "--compactions=100")

@@ -47,10 +47,11 @@ enum KubernetesBenchmark {
         let report = try await untilInterrupted { _ in
             try await withTaskExecutorPreference(LoadThread.shared) { try await measure(store) }
         }
-        if let report { StandardOutput.write(connection.output.form == .json ? report.json : report.text) }
+        // Last, since an output that cannot be written ends the process.
+        defer { if let report { StandardOutput.write(connection.output.form == .json ? report.json : report.text) } }
         if !invocation[keeps] { try await remove(store, under: invocation[prefix]) }
-        guard let report else { throw CancellationError() }
-        guard report.shortfalls.isEmpty else { throw CommandFailure(exitCode: 1) }
+        guard let shortfalls = report?.shortfalls else { throw CancellationError() }
+        guard shortfalls.isEmpty else { throw CommandFailure(exitCode: 1) }
     }
 
     private static func plan(_ invocation: Invocation) throws -> KubernetesPlan {
