@@ -79,7 +79,9 @@ final class WatchClient: SimulatedClient {
         if session == self.session, compactedAtStart == nil {
             compactedAtStart = process.core.applier.store.compactedRevision
         }
-        let usual: Int64 = random.one(in: 20) ? 30_000 : 500
+        // Sometimes for so long that a compaction overtakes it.
+        let stalls = !isStopped && world.workloads.contains(.sharedStreams) && random.one(in: 30)
+        let usual: Int64 = stalls ? 700_000 : random.one(in: 20) ? 30_000 : 500
         lastArrival = max(lastArrival, world.simulator.now + random.delay(around: usual))
         world.simulator.at(lastArrival) { [self] in
             process.later(0) { process.sendToWatch(.written([(delivery.stream, delivery.charge)])) }
