@@ -6,7 +6,7 @@ import EtcdInvariants
 /// overruled only by an independent majority of two or more. The store travels as any snapshot does.
 struct Donations {
     private enum Stage {
-        /// The member has entries that this one lacks, which may only be deposed, or have yet to apply them.
+        /// This leader lacks entries that the member has. It may just be deposed, or have yet to apply them.
         case behind(Ticket)
         case catchingUp(Ticket)
         /// With the facts at its start.
