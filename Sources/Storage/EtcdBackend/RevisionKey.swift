@@ -59,8 +59,10 @@ public struct RevisionKey: Hashable, Comparable, Sendable {
     @usableFromInline
     func write(into buffer: UnsafeMutableRawBufferPointer) {
         buffer.storeBytes(of: main.bigEndian, toByteOffset: 0, as: Int64.self)
-        buffer[8] = Self.separator
-        buffer.storeBytes(of: sub.bigEndian, toByteOffset: 9, as: Int64.self)
+        // In the words that a comparison reads: a load that spans two recent stores stalls the processor.
+        let middle = UInt64(Self.separator) << 56 | UInt64(bitPattern: sub) >> 8
+        buffer.storeBytes(of: middle.bigEndian, toByteOffset: 8, as: UInt64.self)
+        buffer[16] = UInt8(truncatingIfNeeded: sub)
         if isTombstone { buffer[Self.length] = Self.tombstoneMark }
     }
 

@@ -91,8 +91,12 @@ struct RevisionLogView: Sendable {
     }
 
     /// The entry of the revision, or nil.
+    @inline(__always)
     func find(main: Int64, sub: Int64) -> UnsafePointer<RevisionEntry>? {
-        guard first <= main else { return nil }
+        first <= main ? search(main: main, sub: sub) : nil
+    }
+
+    private func search(main: Int64, sub: Int64) -> UnsafePointer<RevisionEntry>? {
         let index = lowerBound(main: main, sub: sub)
         guard index < count else { return nil }
         let entry = self[index]

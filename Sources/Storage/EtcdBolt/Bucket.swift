@@ -35,8 +35,7 @@ public struct Bucket: @unchecked Sendable {
         _ key: UnsafeRawBufferPointer, checksum: UInt32?, near place: inout LeafPlace
     ) throws(BoltError) -> UnsafeRawBufferPointer? {
         let key = ByteView(key)
-        try place.move(to: key, in: self)
-        guard let element = try place.element(with: key), !element.isBucket else {
+        guard let element = try place.element(with: key, in: self), !element.isBucket else {
             // Only verified pages show that a key is absent.
             return space.sums == nil ? nil : try get(key.buffer)
         }

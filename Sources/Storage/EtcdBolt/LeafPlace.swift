@@ -13,6 +13,8 @@ public struct LeafPlace {
     /// `lower..<upper`.
     private var lower: ByteView?
     private var upper: ByteView?
+    /// The branch above either page, and the page's index in it.
+    private var parent: (page: PageView, child: Int)?
     /// The element to try first, or -1.
     private var likely = -1
     /// The branches above the previous leaf, and its elements: the next leaf is taken to be alike.
@@ -34,14 +36,26 @@ public struct LeafPlace {
 
     /// Goes to the leaf that has `key` if the bucket has it.
     @inline(__always)
-    mutating func move(to key: ByteView, in bucket: Bucket) throws(BoltError) {
-        if holds(key) {
+    private mutating func move(to key: ByteView, in bucket: Bucket) throws(BoltError) {
+        if holds(key) ? true : try approachNext(key) {
             if page != nil { return }
             let next = try bucket.space.unverifiedPage(approached)
             // A damaged tree may be deeper here than elsewhere.
             if next.isLeaf { return arrive(at: next) }
         }
         try descend(to: key, in: bucket, branches: .max)
+    }
+
+    /// Approaches the branch's next leaf if `key` belongs there, as it does for keys that are read in order.
+    private mutating func approachNext(_ key: ByteView) throws(BoltError) -> Bool {
+        guard let (branch, child) = parent, child &+ 2 < branch.count, let upper, upper.compare(key) <= 0 else {
+            return false
+        }
+        let end = try branch.key(child &+ 2)
+        guard end.compare(key) > 0 else { return false }
+        (page, approached, parent) = (nil, branch.child(child &+ 1), (branch, child &+ 1))
+        (lower, self.upper) = (upper, end)
+        return true
     }
 
     /// See ``Bucket/approach(_:from:)``.
@@ -64,7 +78,7 @@ public struct LeafPlace {
 
     /// Goes from the root to the leaf for `key`, or stops before the page below so many `branches`.
     private mutating func descend(to key: ByteView, in bucket: Bucket, branches: Int) throws(BoltError) {
-        (page, approached, lower, upper, depth) = (nil, 0, nil, nil, 0)
+        (page, approached, lower, upper, parent, depth) = (nil, 0, nil, nil, nil, 0)
         var page =
             if let inline = bucket.header.inline { inline } else { try bucket.space.unverifiedPage(bucket.header.root) }
         while !page.isLeaf {
@@ -73,7 +87,7 @@ public struct LeafPlace {
             let (index, isThere) = try page.position(of: key, expectedAt: try expectedChild(for: key, in: page))
             // The last separator that does not sort after the key, or the first.
             let child = isThere ? index : max(0, index &- 1)
-            lower = try page.key(child)
+            (lower, parent) = (try page.key(child), (page, child))
             if child &+ 1 < page.count { upper = try page.key(child &+ 1) }
             if depth == branches {
                 approached = page.child(child)
@@ -89,14 +103,23 @@ public struct LeafPlace {
         (page, approached, likely, elements) = (leaf, 0, -1, leaf.count)
     }
 
-    /// The element of the page whose key is `key`.
+    /// Goes to the element whose key is `key`.
     @inline(__always)
-    mutating func element(with key: ByteView) throws(BoltError) -> LeafElement? {
-        guard let page else { return nil }
-        if likely >= 0, likely < page.count, try page.key(likely).compare(key) == 0 {
-            likely &+= 1
-            return try page.leaf(likely &- 1)
+    mutating func element(with key: ByteView, in bucket: Bucket) throws(BoltError) -> LeafElement? {
+        if let page, likely >= 0, likely < page.count {
+            let element = try page.leaf(likely)
+            if element.key.compare(key) == 0 {
+                likely &+= 1
+                return element
+            }
         }
+        return try search(key, in: bucket)
+    }
+
+    @inline(never)
+    private mutating func search(_ key: ByteView, in bucket: Bucket) throws(BoltError) -> LeafElement? {
+        try move(to: key, in: bucket)
+        guard let page else { return nil }
         let (index, isThere) = try page.position(of: key, expectedAt: expectedIndex(of: key, among: page.count))
         guard isThere else { return nil }
         likely = index &+ 1
