@@ -58,6 +58,9 @@ final class MemberProcess {
     var watch: WatchWork
     var hashes = HashWork()
     var mistakes = MistakeMemory()
+    /// The last applied entry when the next one last began to wait for a compaction, and that time.
+    var braked = (index: UInt64.max, since: Int64(0))
+    private(set) var brakePeriod: Int64 = 0
     var autopilot = AutopilotMemory()
     /// The calls of clients that are told when this process ends.
     private var openCalls: [UInt64: () -> Void] = [:]
@@ -249,6 +252,9 @@ final class MemberProcess {
     func begin() {
         core.answersOthers = true
         if makes(.outwaitsFailover) { loop.pace.failoverGrace = core.settings.requestTimeout }
+        // Small stores are compacted long before the usual period ends.
+        brakePeriod = core.brakePeriod / (machine.number % 2 == 0 ? 1 : 50)
+        core.brakePeriod = brakePeriod * (makes(.outwaitsCompaction) ? 1_000 : 1)
         if makes(.forgetsDisputes) { core.history.record.opponents = [] }
         beginWatching()
         core.workPerTurn = world.workPerTurn
@@ -285,6 +291,7 @@ final class MemberProcess {
         guard isAlive else { return }
         carryOut(loop.settle())
         guard isAlive else { return }
+        judgeBrake()
         if let commit = nextCommit() { order(.commit(commit.job, commit.plan)) }
         if core.mayUseStore, loop.compactIfDue() { loop.compactionStepped(until: now) }
         mailbox.insert(contentsOf: takeLate().map(Event.loop), at: 0)

@@ -96,6 +96,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case losesCompactedEvents
     /// Gives watchers that lag the view from after a compaction.
     case cancelsLaggingWatchers
+    /// Lets entries wait for all of a compaction, and with them all reads.
+    case outwaitsCompaction
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)
@@ -107,7 +109,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .keepsOldPermissions: .permissions
         case .renewsWithoutQuorum, .revokesAsFormerLeader: .longLeases
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
-        case .trustsSnapshotFile: .filling
+        case .trustsSnapshotFile, .outwaitsCompaction: .filling
         case .hashesDroppedRecords: .sparse
         case .losesCompactedEvents, .cancelsLaggingWatchers: .sharedStreams
         case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries

@@ -28,6 +28,7 @@ final class Recorder {
         case majorityLost, decisionNeeded, wrongSnapshotDropped
         case operated, replacementJudged, endedWithLeader
         case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers, readCompactedHistory
+        case waitedForCompaction
     }
 
     /// One happening; the numbers mean what the kind says.

@@ -74,6 +74,20 @@ final class SpaceOperator: SimulatedClient {
     }
 }
 
+extension MemberProcess {
+    /// No entry waits longer for a compaction than the brake's period.
+    func judgeBrake() {
+        guard core.appliedIndex < core.committedIndex, core.isBraked else { return }
+        if braked.index != core.appliedIndex {
+            braked = (core.appliedIndex, now)
+            world.recorder.note(.waitedForCompaction, machine.number, core.appliedIndex)
+        }
+        world.recorder.check(
+            now - braked.since <= brakePeriod,
+            "m\(machine.number) has held back entry \(core.appliedIndex + 1) for \(now - braked.since) ms")
+    }
+}
+
 extension Requests {
     static func disarm(_ alarm: Alarm) -> [UInt8] {
         var writer = WireWriter()

@@ -10,9 +10,9 @@ import EtcdRepair
 /// Hands committed entries to the state machine, and collects their outcomes.
 extension MemberCore {
     func applyCommitted(now: Int64, _ budget: inout Int) {
+        keepPace(now: now)
         guard budget > 0, committed.first != nil, applier.obstacle == nil else { return }
         applier.beginObserving()
-        noteBacklog(now: now)
         // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
         if reads.hasReady(applied: appliedIndex) { applier.mayWaitForDisk = false }
         while budget > 0, !waitsForCompaction, let entry = committed.first,
@@ -21,8 +21,8 @@ extension MemberCore {
             applier.mayWaitForDisk = false
             applyAllowance?.bytes -= entry.data.count
             brake.applied(bytes: entry.data.count)
+            keepPace(now: now)
             let responses = committed.removeFirst()
-            noteBacklog(now: now)
             if !responses.isEmpty { route(responses) }
         }
         dropUnneededEntries()

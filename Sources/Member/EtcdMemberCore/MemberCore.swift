@@ -92,6 +92,8 @@ package final class MemberCore {
     var physicalCompactions = PhysicalCompactions()
     var quota: SpaceQuota
     var brake = BacklogBrake()
+    /// The longest that an entry waits for the brake, in milliseconds.
+    package lazy var brakePeriod = settings.electionMilliseconds
     var lastAppliedTerm: UInt64 = 0
     /// The leader that was asked to confirm reads, and its term.
     private var followed: (leader: UInt64, term: UInt64) = (0, 0)

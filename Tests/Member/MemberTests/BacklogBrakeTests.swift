@@ -8,30 +8,27 @@ import Testing
         (size: 600, inUse: 600, backlog: 400, waits: true),
         // It fits, it has free pages, or the file is small yet.
         (600, 600, 200, false), (600, 400, 900, false), (400, 400, 900, false),
-        // Writes in flight fill a store that is nearly full.
-        (990, 990, 10, false), (990, 990, 60, false),
         // The alarm is due anyway.
         (1_000, 1_000, 400, false),
     ])
     func onlyABacklogThatWouldRaiseTheAlarmWaits(size: Int, inUse: Int, backlog: Int, waits: Bool) {
-        var brake = BacklogBrake()
-        brake.note(committed: 100, bytes: backlog, entries: 0, quota: 1_000)
-        #expect(brake.holds(1, (size, inUse, 0), quota: 1_000) == waits)
+        #expect(BacklogBrake().holds(left: (backlog, 0), (size, inUse, 0), quota: 1_000) == waits)
     }
 
-    @Test(arguments: [(999, true), (1_000, false)] as [(Int64, Bool)])
-    func aFewEntriesWaitOnlyToSeeWhetherMoreFollow(now: Int64, waits: Bool) {
-        var brake = BacklogBrake()
-        for time in [0, now] { brake.note(compaction: 5, now: time, trialTime: 1_000) }
-        brake.note(committed: 100, bytes: 10, entries: 0, quota: 1_000)
-        #expect(brake.holds(100, (990, 990, 0), quota: 1_000) == waits)
-    }
-
-    @Test(arguments: [(100, true), (101, false)] as [(UInt64, Bool)])
-    func aBacklogIsOneUntilItsLastEntry(index: UInt64, waits: Bool) {
-        var brake = BacklogBrake()
-        brake.note(committed: 100, bytes: 400, entries: 0, quota: 1_000)
-        brake.note(committed: 105, bytes: 10, entries: 0, quota: 1_000)
-        #expect(brake.holds(index, (990, 990, 0), quota: 1_000) == waits)
+    /// What the compaction has let pass counts toward the pace, so the file does not grow beside a quick one.
+    @Test(
+        arguments: [(999, 0, 0), (1_000, 0, 10), (1_000, 6, 4), (1_000, 10, 0), (60_000, 0, 10)] as [(Int64, Int, Int)])
+    func aBrakedMemberKeepsAMinimumPace(now: Int64, freed: Int, forced: Int) {
+        var (brake, passed) = (BacklogBrake(), 0)
+        func apply(_ bytes: Int, at time: Int64) {
+            brake.applied(bytes: bytes)
+            brake.keepPace(now: time, period: 1_000, quota: 1_280)
+        }
+        for (bytes, time) in [(0, 0), (freed, 500), (0, now)] { apply(bytes, at: time) }
+        while passed < 100, !brake.holds(left: (500, 0), (1_200, 1_200, 0), quota: 1_280) {
+            apply(1, at: now)
+            passed += 1
+        }
+        #expect(passed == forced)
     }
 }
