@@ -133,7 +133,7 @@ package final class Applier {
     }
 
     /// The alarms that are raised.
-    package var raisedAlarms: [Alarm] { alarms.list(.none) }
+    package var raisedAlarms: [Alarm] { alarms.raised.isEmpty ? [] : alarms.list(.none) }
 
     /// Whether writes are refused because a member's data is known to be damaged.
     package var isCorrupt: Bool { alarms.isCorrupt }

@@ -77,12 +77,13 @@ package struct StateMachineFiles: Sendable {
             keyTree: keyTree, memberID: memberID)
         applier.backend.dropLimits = thresholds.drops
         applier.backend.dropLimits.quota = quota
-        backend.snapshotCheck = { [weak store = applier.store] in
-            let view = store?.view()
+        // The applier owns both. A weak reference would slow every other one down.
+        backend.snapshotCheck = { [unowned store = applier.store] in
+            let view = store.view()
             return { snapshot in
                 try Applier.check(snapshot)
                 // Only the index knows which compacted revisions must be there.
-                try view?.checkStored()
+                try view.checkStored()
             }
         }
         if !snapshot.isEmpty && snapshot.data.isEmpty { applier.membersKnownUpTo = backend.consistentIndex }

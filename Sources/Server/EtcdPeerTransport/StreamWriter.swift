@@ -140,8 +140,8 @@ final class StreamWriter: @unchecked Sendable {
         let written = connection.stream(batch)
         // Not copied: the buffer is reused once the network has released it.
         batch.clear(minimumCapacity: min(bytes, Self.batchSize))
-        written.whenComplete { [weak self] result in
-            guard let self, case .success = result, connection === self.connection else { return }
+        written.whenComplete { [self] result in
+            guard case .success = result, connection === self.connection else { return }
             waitingMessages -= messages
             waitingBytes -= bytes
             peer?.sent(bytes)

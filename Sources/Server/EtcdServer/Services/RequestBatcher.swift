@@ -43,8 +43,8 @@ final class RequestBatcher: @unchecked Sendable {
     private var reads: [Read] = []
     private var readsArrival: Int64 = 0
     private var renewals: [Renewal] = []
-    /// All calls share this hook, since one for each would cost every write an allocation.
-    private lazy var noteCancellation: (CancelReason) -> Void = { [weak self] _ in self?.reportCancelledSoon() }
+    /// All calls share this hook, since one for each would cost every write an allocation. ``forgetCalls()`` breaks the cycle.
+    private lazy var noteCancellation: (CancelReason) -> Void = { [self] _ in reportCancelledSoon() }
     private var hasCancelledCalls = false
     /// Cancelled calls are looked for at most this often, so that many of them do not mean many searches.
     private static let cancellationGrain = TimeAmount.milliseconds(20)
@@ -56,7 +56,10 @@ final class RequestBatcher: @unchecked Sendable {
     }
 
     /// Drops the calls that a stopped member has left unanswered.
-    fileprivate func forgetCalls() { (calls, readers, renewing, reads) = (Tickets(), Tickets(), Tickets(), []) }
+    fileprivate func forgetCalls() {
+        (calls, readers, renewing, reads) = (Tickets(), Tickets(), Tickets(), [])
+        noteCancellation = { _ in }
+    }
 
     // MARK: Requests
 
