@@ -160,6 +160,61 @@ import Testing
         #expect(memory.used == 0)
     }
 
+    /// Chunks of many requests in turns, where one without a window blocks all that follow it.
+    @Test func aProxyThatReadsInOrderGetsMoreGrantsEachSecond() throws {
+        let memory = RequestMemory(limit: 8 << 20, holdsBackFrom: 1 << 20, processMemory: 256 << 20)
+        let (client, chunk) = (try connectRaw(memory), [UInt8](repeating: 1, count: 4_000))
+        let streams = Array(stride(from: UInt32(1), to: 40, by: 2))
+        var (credit, seconds) = ([UInt32: Int](), 0)
+        for stream in streams { try Self.announce(400_000, stream: stream, on: client) }
+        try client.write(Frame(.settings, flags: Frame.acknowledgement))
+        func isOpen(_ stream: UInt32) throws -> Bool {
+            for update in try client.frames(.windowUpdate) {
+                credit[update.stream, default: 0] += update.payload.reduce(0) { $0 << 8 | Int($1) }
+            }
+            return RequestMemory.smallMessage + credit[stream, default: 0] >= chunk.count
+        }
+        for stream in repeatElement(streams, count: 100).joined() {
+            while try !isOpen(stream) {
+                seconds += 1
+                try #require(seconds <= 2)
+                client.loop.advanceTime(by: .seconds(1))
+            }
+            credit[stream, default: 0] -= chunk.count
+            try client.write(Frame(.data, stream: stream, chunk))
+        }
+        #expect(seconds > 0 && calls.value.count == streams.count)
+    }
+
+    /// With room to park it, and without.
+    @Test(arguments: [(8 << 20, true), (0, false)])
+    func aSlowUploadMakesRoomUntilItIsWhole(processMemory: Int, passes: Bool) throws {
+        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0, processMemory: processMemory)
+        let (slow, fast) = (try connectRaw(memory), try connect(memory))
+        try Self.announce(1_200_000, stream: 1, on: slow)
+        try call("Now", bytes: 500_000, on: fast)
+        #expect(ended.value.isEmpty)
+        slow.loop.advanceTime(by: .seconds(1))
+        try fast.run()
+        #expect(ended.value == (passes ? [.ok] : []))
+        for _ in 0..<100 { try slow.write(Frame(.data, stream: 1, [UInt8](repeating: 1, count: 12_000))) }
+        #expect(memory.granted.used == 1_200_000 && memory.parked.used == 0)
+        try answerAll(fast)
+        #expect(ended.value == [.ok] && memory.used == 0)
+    }
+
+    @Test func firstWindowsThatExceedTheGrantsManyTimesAreNotRefused() throws {
+        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 1 << 20, processMemory: 256 << 20)
+        let wires = try (0..<40).map { _ in try connect(memory) }
+        for wire in wires { try call("Later", bytes: 200_000, on: wire) }
+        #expect(calls.value.count == 40 && ended.value.isEmpty)
+    }
+
+    @Test(arguments: [(1, 512), (24, 6_144)])
+    func theBacklogMayTakeAQuarterOfTheMemory(gibibytes: Int, mebibytes: Int) {
+        #expect(RequestMemory(processMemory: gibibytes << 30).backlog.limit == mebibytes << 20)
+    }
+
     @Test func aSilentStreamLosesItsGrantToOneOnItsOwnConnection() throws {
         let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
         let client = try connectRaw(memory)

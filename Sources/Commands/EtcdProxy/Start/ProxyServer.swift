@@ -58,6 +58,7 @@ final class ProxyServer: Sendable {
         configuration.pendingLimit = .max
         // Responses to writes cannot wait. etcd's proxy holds each several times, and has run out of memory by then.
         configuration.connectionPendingLimit = MemoryLimit.ofProcess / 2
+        configuration.requestMemory = RequestMemory(processMemory: MemoryLimit.ofProcess)
         configuration.maximumConcurrentStreams = settings.maximumStreams ?? Server.Configuration.unlimitedStreams
         configuration.keepaliveInterval = TimeAmount(clamping: settings.keepalive.interval)
         configuration.keepaliveTimeout = TimeAmount(clamping: settings.keepalive.timeout)

@@ -36,6 +36,7 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
             server.configuration.requestMemory.granted, connection: number, seconds: IncomingMessage.stallSeconds,
             isSending: true,
             on: context.eventLoop)
+        stall?.onSecond = { [self] in incoming.park(in: server.configuration.requestMemory) }
         stall?.start { [self] in
             incoming.claim = nil
             if !update() { refuse() }

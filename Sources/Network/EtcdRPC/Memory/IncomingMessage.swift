@@ -28,9 +28,14 @@ struct IncomingMessage {
         return claim.take()
     }
 
+    func park(in memory: RequestMemory) {
+        if phase == .open { claim?.park(in: memory.parked) }
+    }
+
     /// The message is whole. If it has arrived as backlog, it has nothing to wait for any more.
     mutating func complete() {
         if phase == .waiting { claim = nil }
+        claim?.unpark()
         (phase, length) = (.none, 0)
     }
 }

@@ -2,7 +2,10 @@
 ///
 /// A large request asks for the memory of all of it, so that it can finish whatever others do. What arrives without such a
 /// grant is the *backlog*: small requests, unusually large headers, and large requests that wait. Those go on arriving until the
-/// backlog is half full, and only then does flow control hold them back. Only when it is full are requests refused.
+/// backlog is as large as the grants, and only then does flow control hold them back. Only when it is full are requests refused.
+///
+/// Waiting for the store costs a caller nothing, but waiting for others' uploads does. So a grant whose bytes take more than a second
+/// to arrive is *parked* until they have, and the next request gets its place.
 public final class RequestMemory: Sendable {
     /// A request or response up to this length does not ask for memory, and so never waits behind large ones.
     package static let smallMessage = 8 << 10
@@ -11,9 +14,13 @@ public final class RequestMemory: Sendable {
     /// The backlog that a connection may have in any case: enough for most requests.
     static let connectionAllowance = 16 << 10
 
-    /// The limit of the granted bytes. The backlog may take twice as much.
+    /// Keeps a disk busy with the largest requests, also from far away.
+    static let usualLimit = 256 << 20
+
+    /// The limit of the granted bytes. The backlog may take at least twice as much.
     public let limit: Int
     let granted: SharedBudget
+    let parked: SharedBudget
     /// Nobody waits for this one: its bytes have arrived.
     let backlog: SharedBudget
     /// The backlog from which requests that wait are held back.
@@ -22,15 +29,22 @@ public final class RequestMemory: Sendable {
     /// A budget of `limit` bytes.
     public convenience init(limit: Int) { self.init(limit: limit, holdsBackFrom: limit) }
 
-    init(limit: Int, holdsBackFrom: Int) {
+    /// The budget of a process that may use `memory` bytes. etcd needs several times a request's length, so it would hardly survive
+    /// more than these parts of it.
+    package convenience init(processMemory memory: Int) {
+        self.init(limit: Self.usualLimit, holdsBackFrom: Self.usualLimit, processMemory: memory)
+    }
+
+    init(limit: Int, holdsBackFrom: Int, processMemory: Int = 0) {
         self.limit = limit
         self.holdsBackFrom = holdsBackFrom
         granted = SharedBudget(limit: limit)
-        backlog = SharedBudget(limit: min(limit, .max / 2) * 2)
+        parked = SharedBudget(limit: processMemory / 8)
+        backlog = SharedBudget(limit: max(min(limit, .max / 2) * 2, processMemory / 4))
     }
 
     /// The bytes in use, without the connections' allowances.
-    public var used: Int { granted.used + backlog.used }
+    public var used: Int { granted.used + parked.used + backlog.used }
 
     /// Whether bytes that have really arrived leave no room for requests without a grant. Grants alone must not stop them: their
     /// senders may have fallen silent, or stand behind a waiting request in a proxy that reads its client in order.

@@ -101,7 +101,9 @@ package final class SharedBudget: Sendable {
             var granted: () -> Void
         }
 
-        private let budget: SharedBudget
+        private var budget: SharedBudget
+        /// The budget that a parked claim goes back to.
+        private var home: SharedBudget?
         private let connection: UInt64
         package private(set) var bytes: Int
         fileprivate var wait: Wait?
@@ -120,6 +122,20 @@ package final class SharedBudget: Sendable {
         var isGranted: Bool { wait == nil }
 
         fileprivate func wake() { wait.take()?.granted() }
+
+        /// Moves a granted claim to `other`, if that has room.
+        func park(in other: SharedBudget) {
+            guard home == nil, other.add(bytes, for: connection, if: { $0.used < $0.limit }) else { return }
+            home = exchange(&budget, with: other)
+            home?.note(-bytes, for: connection)
+        }
+
+        /// Moves it back, whether there is room or not.
+        func unpark() {
+            guard let home = home.take() else { return }
+            home.note(bytes, for: connection)
+            exchange(&budget, with: home).note(-bytes, for: connection)
+        }
 
         /// Corrects a granted claim to what the work really takes. That never waits: who holds memory must be able to
         /// finish.

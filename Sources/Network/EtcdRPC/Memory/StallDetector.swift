@@ -31,6 +31,8 @@ final class StallDetector: @unchecked Sendable {
     /// The seconds that went into the link instead.
     private var linkSeconds = 0
     private var onStall: (() -> Void)?
+    /// Called once a second while the server waits for the client.
+    var onSecond: (() -> Void)?
     /// Reads the `TCPInfo` of a reader's connection.
     var link: (() -> (time: UInt64, acknowledged: UInt64))?
     private var lastLinkTime: UInt64 = 0
@@ -50,7 +52,7 @@ final class StallDetector: @unchecked Sendable {
     func start(_ onStall: @escaping () -> Void) { self.onStall = onStall }
 
     func stop() {
-        (onStall, link) = (nil, nil)
+        (onStall, onSecond, link) = (nil, nil, nil)
         timer.take()?.cancel()
     }
 
@@ -89,6 +91,7 @@ final class StallDetector: @unchecked Sendable {
         timer = eventLoop.scheduleTask(in: .seconds(1)) { [self] in
             timer = nil
             guard isHolding else { return }
+            onSecond?()
             countSecond()
             let total = budget.arrived.load(ordering: .relaxed)
             if moved > 0, total &- arrived >= Self.jointProgress { (arrived, moved, idleSeconds) = (total, 0, 0) }

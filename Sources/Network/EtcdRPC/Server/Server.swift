@@ -49,7 +49,7 @@ public final class Server: Sendable {
         /// The total length of a connection's queues beyond which it is closed. Its longest response does not count.
         public var connectionPendingLimit = 256 * 1024 * 1024
         /// The memory for requests. Several servers may share one.
-        public var requestMemory = RequestMemory(limit: 256 * 1024 * 1024)
+        public var requestMemory = RequestMemory(limit: RequestMemory.usualLimit)
         /// The limit of connections; further ones wait in the system's queue.
         public var maximumConnections = Int.max
         /// The memory for responses. Several servers may share one.

@@ -99,6 +99,10 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
             server.register(self, on: channel)
             unread.onStall(of: channel) { [self] in rejectUnread() }
         }
+        sending.onSecond = { [self] in
+            let memory = server.configuration.requestMemory
+            for case let stream as ServerStream in sessionIfOpen?.streams ?? [] { stream.incoming.park(in: memory) }
+        }
         sending.start { [self] in
             for case let stream as ServerStream in sessionIfOpen?.streams ?? [] {
                 stream.forfeitGrant()

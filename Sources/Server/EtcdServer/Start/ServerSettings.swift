@@ -1,5 +1,6 @@
 import EtcdConfiguration
 import EtcdDataDirectory
+import EtcdMetrics
 import EtcdPeerTransport
 import EtcdRPC
 import EtcdSnapshotTransfer
@@ -15,6 +16,7 @@ extension Server.Configuration {
     /// The settings of a member's client port, whose calls wait their turn for `memory`.
     init(_ configuration: MemberConfiguration, memory: ResponseMemory, authority: Authority) {
         self.init(configuration)
+        requestMemory = RequestMemory(processMemory: MemoryLimit.ofProcess)
         responseMemory = memory
         // Above what the budget grants one connection, so that only responses that did not ask can reach it.
         connectionPendingLimit = memory.limit
