@@ -203,6 +203,48 @@ import Testing
         #expect(ended.value == [.ok] && memory.used == 0)
     }
 
+    @Test func aRequestBehindUnusedGrantsTakesFewRoundTrips() throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let (silent, client) = (try connectRaw(memory), try connectRaw(memory))
+        try Self.announce(2_000_000, stream: 1, on: silent)
+        try Self.announce(1_000_000, stream: 1, on: client)
+        try client.write(Frame(.settings, flags: Frame.acknowledgement))
+        var (sent, allowed) = (0, RequestMemory.smallMessage)
+        for _ in 0..<12 {
+            while sent + 1_000 <= min(allowed, 1_000_000) {
+                try client.write(Frame(.data, stream: 1, [UInt8](repeating: 1, count: 1_000)))
+                sent += 1_000
+            }
+            for update in try client.frames(.windowUpdate) where update.stream == 1 {
+                allowed += update.payload.reduce(0) { $0 << 8 | Int($1) }
+            }
+        }
+        #expect(calls.value.count == 1)
+    }
+
+    @Test func compressedRequestsPassUnusedGrantsWhileTheBacklogHasRoom() throws {
+        let client = try connectRaw(RequestMemory(limit: 1 << 20))
+        try Self.announce(2_000_000, stream: 1, on: client)
+        let packed = Gzip.compress([UInt8](repeating: 1, count: 600_000))
+        for stream in [3, 5, 7] as [UInt32] {
+            try client.write(Frame.call("/t.T/Later", stream: stream, [("grpc-encoding", "gzip")]))
+            let message = [1] + Frame.word(UInt32(packed.count)) + packed
+            try client.write(Frame(.data, flags: Frame.endStream, stream: stream, message))
+        }
+        #expect(try calls.value.count == 2 && client.frames(.headers).isEmpty)
+    }
+
+    @Test(arguments: [(70_000, true), (1_000, false)])
+    func aSlowBodyOverHTTP1IsCutOnlyIfItTrickles(chunk: Int, staysOpen: Bool) throws {
+        let client = try RawClient({ $0.idleTimeout = .seconds(10) }, http: { $0.respond(HTTPResponse(status: 200)) })
+        try client.write(Array("POST /a HTTP/1.1\r\nhost: a\r\ncontent-length: 500000\r\n\r\n".utf8))
+        for _ in 0..<5 where client.channel.isActive {
+            try client.write([UInt8](repeating: 1, count: chunk))
+            client.loop.advanceTime(by: .seconds(10))
+        }
+        #expect(client.channel.isActive == staysOpen)
+    }
+
     @Test func firstWindowsThatExceedTheGrantsManyTimesAreNotRefused() throws {
         let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 1 << 20, processMemory: 256 << 20)
         let wires = try (0..<40).map { _ in try connect(memory) }

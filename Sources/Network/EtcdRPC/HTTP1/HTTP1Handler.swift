@@ -169,15 +169,15 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
 
     // MARK: Requests
 
-    /// Closes the connection if no whole request arrives in time, even if bytes keep trickling in.
+    /// Closes the connection if neither a whole request nor more than a trickle arrives in time.
     private func expectRequest() {
         idleTimer?.cancel()
         guard let context else { return }
-        let channel = context.channel
+        let (channel, enough) = (context.channel, intake.receivedBytes + StallDetector.progress)
         idleTimer = context.eventLoop.scheduleTask(in: server.configuration.idleTimeout) { [weak self] in
             guard let self else { return }
             // A client that is still reading the last response is not idle. It may pause until others need its memory.
-            if owesAnswers { expectRequest() } else { channel.close(promise: nil) }
+            if owesAnswers || intake.receivedBytes >= enough { expectRequest() } else { channel.close(promise: nil) }
         }
     }
 

@@ -19,6 +19,7 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
     /// The most that the arriving body or message can take; 0 if none is arriving.
     private var expected = 0
     private var incoming = IncomingMessage()
+    private(set) var receivedBytes = 0
     private var owesRead = false
     private var hasProgressed = false
     private var targets = TargetEscaper()
@@ -127,6 +128,7 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let bytes = targets.escape(unwrapInboundIn(data))
         let arrived = bytes.readableBytes
+        receivedBytes += arrived
         stall?.note(moved: arrived)
         hasProgressed = false
         context.fireChannelRead(wrapInboundOut(bytes))
