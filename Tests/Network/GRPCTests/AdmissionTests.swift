@@ -210,7 +210,7 @@ import Testing
         try Self.announce(1_000_000, stream: 1, on: client)
         try client.write(Frame(.settings, flags: Frame.acknowledgement))
         var (sent, allowed) = (0, RequestMemory.smallMessage)
-        for _ in 0..<12 {
+        for _ in 0..<18 {
             while sent + 1_000 <= min(allowed, 1_000_000) {
                 try client.write(Frame(.data, stream: 1, [UInt8](repeating: 1, count: 1_000)))
                 sent += 1_000

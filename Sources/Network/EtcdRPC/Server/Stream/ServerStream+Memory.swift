@@ -50,9 +50,9 @@ extension ServerStream {
         // Streams of small messages, such as renewals, keep their wide window on a crowded connection.
         let mayBeNarrow = isWaiting || kind == .unary || kind == .http && incoming.phase != .open
         let window = mayBeNarrow ? connection.streamWindow : Int(configuration.streamWindow)
-        // One that waits may send half as much again as it has. So a distant client needs few round trips, and the last windows of
+        // One that waits may send a quarter more than it has. So a distant client needs few round trips, and the last windows of
         // all fit the backlog.
-        let earned = isWaiting ? (reader.bufferedBytes + bodyBytes) / 2 : 0
+        let earned = isWaiting ? (reader.bufferedBytes + bodyBytes) / 4 : 0
         let rest = incoming.phase == .open && kind != .http ? incoming.length - reader.bufferedBytes : earned
         session?.openWindow(
             of: self, ahead: window - connection.streamWindow + rest - held.count - heldBytes, window: window)
