@@ -815,8 +815,12 @@ def test_the_list_of_changes_tells_of_a_gap(backing_up, url):
     member = backing_up("--snapshot-count", "5")
     member.stop()
     member.start("--backup-url=")
+    before = ask(member, "Maintenance.Status").raftIndex
     for _ in range(20):
         ask(member, "KV.Put", key=b"unseen")
+    # What follows the last saved snapshot is replayed from the WAL, and makes no gap.
+    saved = member.data_dir / "member/snap"
+    wait_until(lambda: any(int(path.stem.split("-")[1], 16) > before + 5 for path in saved.glob("*.snap")), "a snapshot")
     member.stop()
     backed_up(member.start())
     done = utl("backup", "changes", url)

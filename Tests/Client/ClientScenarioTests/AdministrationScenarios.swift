@@ -37,13 +37,18 @@ import Testing
     }
 
     @Test func aSnapshotIsAWholeFile() async throws {
-        try await etcd.put("key", String(repeating: "x", count: 100_000))
+        // A snapshot has what its member has applied, and another member may lag.
+        var configuration = try Scenario.configuration()
+        configuration.endpoints = [endpoint]
+        let etcd = try Etcd(configuration)
+        try await etcd.put("scenarios/snapshot", String(repeating: "x", count: 100_000))
         let path = FileManager.default.temporaryDirectory.appendingPathComponent("\(UUID().uuidString).db").path
         defer { try? FileManager.default.removeItem(atPath: path) }
         var remaining: [Int] = []
         let size = try await etcd.maintenance.saveSnapshot(to: path) { remaining.append($1) }.size
         let contents = try Data(contentsOf: URL(fileURLWithPath: path))
-        #expect(contents.count == size && size > 100_000 && remaining.last == 0)
+        #expect(contents.count == size)
+        #expect(size > 100_000 && remaining.last == 0)
         await #expect(throws: Etcd.SnapshotError.self) { try await etcd.maintenance.saveSnapshot(to: "/nowhere/file") }
     }
 
