@@ -103,6 +103,9 @@ public struct RangeResponseWriter {
         header?.encodeField(into: &self.writer)
     }
 
+    /// Makes room for `count` more bytes.
+    package mutating func reserve(_ count: Int) { writer.bytes.reserveCapacity(writer.bytes.count + count) }
+
     /// Appends a key-value as it is stored.
     public mutating func append(stored bytes: UnsafeRawBufferPointer) {
         writer.alwaysBytes(2, bytes)

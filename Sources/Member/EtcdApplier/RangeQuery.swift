@@ -43,6 +43,8 @@ package enum RangeQuery {
 
     /// The space reserved for a response: enough for a header and a pair or two. Larger ones grow.
     private static let usualReplyBytes = 512
+    /// Growing copies a response again and again, so a list reserves room for up to so many pairs like its first.
+    private static let reserved = (pairs: 128, bytes: 512 << 10)
 
     private static func inKeyOrder(
         _ request: RangeRequest, on source: some RangeSource, header: ResponseHeader, upTo most: Int
@@ -52,15 +54,19 @@ package enum RangeQuery {
         var reply = RangeResponseWriter(header: header, into: WireWriter(capacity: usualReplyBytes))
         let limit = max(0, Int(clamping: request.limit))
         var fits = true
+        var expected = request.end == nil || request.keysOnly ? nil : min(limit > 0 ? limit : .max, reserved.pairs)
         let result = try source.range(
             key: request.key, end: request.end, revision: request.revision, limit: limit, countOnly: request.countOnly
         ) { pair in
+            if let pairs = expected.take() { reply.reserve(min(pairs * pair.encoded.count * 9 / 8, reserved.bytes)) }
             if reply.writer.bytes.count <= most { reply.append(pair, keysOnly: request.keysOnly) } else { fits = false }
         }
         guard fits else { return nil }
         // The count covers the whole range, whatever the limit. A response that has only the count never reports more.
         let more = limit > 0 && !request.countOnly && result.count > limit
-        return reply.finish(more: more, count: Int64(result.count)).bytes
+        let bytes = reply.finish(more: more, count: Int64(result.count)).bytes
+        // The memory of unread responses is counted by their lengths.
+        return bytes.capacity <= 3 * max(bytes.count, usualReplyBytes) ? bytes : bytes.withUnsafeBytes { [UInt8]($0) }
     }
 
     /// A pair set aside for sorting: where its bytes are in the copy, and the fields it may be sorted by.

@@ -47,17 +47,25 @@ public struct BackendView: Sendable {
             entry.pointee.value.withUnsafeBytes { body($0) }
             return true
         }
-        let found: UnsafeRawBufferPointer?
+        guard let found = try valueInFile(main: main, sub: sub, checksum: checksum, near: &place) else { return false }
+        body(found)
+        return true
+    }
+
+    /// The changes before this main revision are all in the file.
+    package var firstUncommitted: Int64 { min(active.first, frozen.first) }
+
+    /// The stored bytes of a committed change, valid as long as this view.
+    package func valueInFile(
+        main: Int64, sub: Int64, checksum: UInt32?, near place: inout RevisionPlace
+    ) throws(BackendError) -> UnsafeRawBufferPointer? {
         do throws(BoltError) {
-            found = try RevisionKey(main: main, sub: sub).withBytes { (key) throws(BoltError) in
+            return try RevisionKey(main: main, sub: sub).withBytes { (key) throws(BoltError) in
                 try file.keyBucket.get(key, checksum: checksum, near: &place.leaf)
             }
         } catch {
             throw damage.noting(.bolt(error))
         }
-        guard let found else { return false }
-        body(found)
-        return true
     }
 
     /// Brings `place` a step closer to the change, without waiting for memory. Two steps reach it.

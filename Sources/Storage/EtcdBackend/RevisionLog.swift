@@ -59,7 +59,7 @@ struct RevisionLogView: Sendable {
     private let chunks: [RevisionChunk]
     let count: Int
     /// The main revision of the first entry. Most lookups are for older ones and end here.
-    private let first: Int64
+    let first: Int64
 
     static let empty = RevisionLogView(chunks: [], count: 0)
 

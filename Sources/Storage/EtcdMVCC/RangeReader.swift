@@ -152,6 +152,14 @@ struct RangeReader {
         var found = false
         let count = state.storedCount
         do throws(BackendError) {
+            // Without a closure for another module, this is inlined into the loop of a list.
+            if state.main < backend.firstUncommitted,
+                let bytes = try backend.valueInFile(
+                    main: state.main, sub: Int64(state.sub), checksum: state.checksum, near: &place),
+                bytes.count == count || count == 0
+            {
+                return body(bytes)
+            }
             _ = try backend.withValue(main: state.main, sub: Int64(state.sub), checksum: state.checksum, near: &place) {
                 bytes in
                 // With another length it is not what was stored.
