@@ -4,8 +4,8 @@
 /// grant is the *backlog*: small requests, unusually large headers, and large requests that wait. Those go on arriving until the
 /// backlog is as large as the grants, and only then does flow control hold them back. Only when it is full are requests refused.
 ///
-/// Waiting for the store costs a caller nothing, but waiting for others' uploads does. So a grant whose bytes take more than a second
-/// to arrive is *parked* until they have, and the next request gets its place.
+/// Waiting for the store costs a caller nothing, but waiting for others' uploads does. So every second the grants that are still
+/// arriving are *parked* until they have, and the next requests get their places.
 public final class RequestMemory: Sendable {
     /// A request or response up to this length does not ask for memory, and so never waits behind large ones.
     package static let smallMessage = 8 << 10
