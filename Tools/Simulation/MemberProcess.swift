@@ -61,6 +61,8 @@ final class MemberProcess {
     /// The last applied entry when the next one last began to wait for a compaction, and that time.
     var braked = (index: UInt64.max, since: Int64(0))
     private(set) var brakePeriod: Int64 = 0
+    /// By member, an entry that it may have lacked at the last purge that found it connected.
+    var nextOfPeers: [UInt64: UInt64] = [:]
     var autopilot = AutopilotMemory()
     /// The calls of clients that are told when this process ends.
     private var openCalls: [UInt64: () -> Void] = [:]

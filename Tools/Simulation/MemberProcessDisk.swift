@@ -122,6 +122,12 @@ extension MemberProcess {
     }
 
     func order(_ order: BackendWork.Order) {
+        var order = order
+        if case .purge(let index, var needed) = order {
+            if makes(.purgesAsFollower), !core.isLeader { needed = nil }
+            order = .purge(snapshotIndex: index, needed: needed)
+            judgePurge(snapshotIndex: index, needed: needed)
+        }
         backendWork.orders.append(order)
         workOnBackend()
     }

@@ -98,6 +98,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case cancelsLaggingWatchers
     /// Lets entries wait for all of a compaction, and with them all reads.
     case outwaitsCompaction
+    /// Keeps its WAL for a member that is away only while it leads.
+    case purgesAsFollower
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)

@@ -26,6 +26,10 @@ extension MemberCore {
 
     /// The order to remove old files now.
     func planPurge() -> BackendWork.Order {
+        let away = (confState.voters + confState.learners).filter {
+            $0 != settings.memberID && peerActiveSince($0) == nil
+        }
+        archive?.note(away: away, committed: committedIndex)
         let needed = neededLog
         archive?.notePurge(before: min(needed?.from ?? .max, savedSnapshotIndex + 1))
         return .purge(snapshotIndex: savedSnapshotIndex, needed: needed)
@@ -33,10 +37,13 @@ extension MemberCore {
 
     /// What a purge leaves for followers.
     private var neededLog: BackendWork.NeededLog? {
-        guard archive != nil else { return nil }
+        guard let archive else { return nil }
         // A member that this leader has not reached yet is probed from where the log ended at the election.
         let places = raft.status.progress.values.map { $0.state == .replicate ? $0.match : $0.next - 1 }
-        guard let oldest = (places + [transfers.neededFrom]).filter({ $0 >= firstAvailableIndex - 1 }).min(),
+        let ofAbsent = archive.placeOfAbsentMembers(firstAvailable: firstAvailableIndex)
+        guard
+            let oldest = (places + [transfers.neededFrom, ofAbsent ?? .max]).filter({ $0 >= firstAvailableIndex - 1 })
+                .min(),
             oldest < .max
         else { return nil }
         // Room for a defragmentation, and for what a busy member writes until the next purge.

@@ -60,7 +60,7 @@ package final class BackendWork {
 
     /// The entries that a follower lacks. Their segments stay while the disk has `reserve` bytes free.
     package struct NeededLog: Sendable {
-        var from: UInt64
+        package var from: UInt64
         var reserve: Int
     }
 
