@@ -416,3 +416,12 @@ def test_json_calls_are_passed_on_while_a_repair_waits_for_room(trouble):
     assert other.get("a") == "b"
     assert status_of(member, "/v3/kv/put", b"{}") == 400
     assert [status_of(member, path, b"{}") for path in ("/v3/maintenance/defragment", "/v2/keys/a")] == [503, 503]
+
+
+def test_entries_that_come_faster_than_the_purges_do_not_fill_the_disk(trouble):
+    """As the backlog of a follower does."""
+    cluster, _ = trouble(lambda mount, _: mount.memory(600), count=1)
+    (member,) = cluster.members
+    # The branch that is not taken fills only the WAL.
+    for _ in range(700):
+        assert member.ask("KV.Txn", failure=[{"request_put": {"key": b"k", "value": bytes(1_000_000)}}]).succeeded

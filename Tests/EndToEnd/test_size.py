@@ -189,3 +189,20 @@ def test_a_follower_that_catches_up_across_compactions_stays_within_the_quota(cl
     reconnect(absent)
     assert compact(absent) < 24_000_000
     assert not leader.ask("Maintenance.Alarm").alarms
+
+
+def test_a_genuine_follower_that_left_before_a_compaction_is_sent_no_more_than_it_has_room_for(cluster_with):
+    cluster = cluster_with(OURS, OURS, GO, snapshot_count=100, quota_backend_bytes=24_000_000)
+    leader, _, absent = cluster.members
+    cluster.move_leader(leader)
+    write(leader, [key % 100 for key in range(3_000)])
+    cluster.wait_applied(cluster.revision())
+    absent.stop()
+    compact(leader)
+    write(leader, range(1_500))
+    cluster.each(lambda member: [member.put("small", "x") for _ in range(700)], [leader] * 8)
+    absent.start()
+    reconnect(absent)
+    wait_until(lambda: absent.get("small", serializable=True), "the follower to catch up")
+    assert "sending database snapshot" in leader.log()
+    absent.put("after")

@@ -21,6 +21,7 @@ extension MemberCore {
             applier.mayWaitForDisk = false
             applyAllowance?.bytes -= entry.data.count
             brake.applied(bytes: entry.data.count)
+            backlogLimit.applied(bytes: entry.data.count)
             keepPace(now: now)
             let responses = committed.removeFirst()
             if !responses.isEmpty { route(responses) }

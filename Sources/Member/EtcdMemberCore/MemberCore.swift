@@ -79,6 +79,7 @@ package final class MemberCore {
     var transfers = SnapshotTransfers()
     /// Nil if followers get only the entries in memory.
     let archive: WALArchive?
+    var backlogLimit = BacklogLimit()
     /// The last entry that was applied without the backend being far behind. A leader paces a catch-up by it.
     var digestedIndex: UInt64 = 0
     package var history: OwnHistory
@@ -297,6 +298,7 @@ package final class MemberCore {
     /// The commit that began last has finished.
     package func backendCommitted() {
         brake.committingBytes = 0
+        limitArchive()
         commitWatchdog.finished()
         physicalCompactions.commitEnded()
         handOutSnapshots()

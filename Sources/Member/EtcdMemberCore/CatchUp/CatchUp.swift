@@ -12,16 +12,18 @@ extension MemberCore {
             let entries = try? log.entries(log.firstIndex..<index + 1, maximumSize: .max)
         else { return }
         archive.add(entries, previousTerm: term)
-        archive.limit(to: maximumBacklog, keepingAfter: transfers.neededFrom)
-        archive.forget(through: min(applier.clusterForms.lastUnreadable, transfers.neededFrom))
+        limitArchive()
     }
 
-    /// More would cost more than a snapshot, or could fill the quota of a follower that does not wait for its compactions, as etcd
-    /// does not. Pages may be a third empty.
-    private var maximumBacklog: Int {
+    func limitArchive() {
+        guard let archive else { return }
         let backend = applier.backend
-        guard quota.bytes > 0 else { return backend.fileSize }
-        return min(backend.fileSize, max(0, Int(quota.bytes) - backend.sizeInUse) / 3 * 2)
+        let coming = brake.committingBytes + backend.pendingBytes
+        backlogLimit.note(
+            index: appliedIndex, fileSize: backend.fileSize + coming, sizeInUse: backend.sizeInUse,
+            quota: Int(quota.bytes))
+        let useless = max(backlogLimit.lastTooOld, applier.clusterForms.lastUnreadable)
+        archive.forget(through: min(useless, transfers.neededFrom))
     }
 
     /// The order to remove old files now.

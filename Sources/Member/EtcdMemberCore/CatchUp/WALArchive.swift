@@ -4,13 +4,12 @@ import EtcdRaftMessages
 import EtcdWriteAheadLog
 
 /// The entries that this run has dropped from memory and the WAL still has, and their way to followers that lag. It belongs to Raft's
-/// side of the member: it knows their terms and sizes, and asks its owner for each read.
+/// side of the member: it knows their terms, and asks its owner for each read.
 final class WALArchive: LogArchive {
     /// Entries of one term that were dropped together.
     private struct Span {
         var last: UInt64
         var term: UInt64
-        var bytes: Int
     }
 
     /// What one follower is sent.
@@ -45,13 +44,12 @@ final class WALArchive: LogArchive {
     /// `entries` are dropped from memory. The one before them has `previousTerm`.
     func add(_ entries: [Entry], previousTerm: UInt64) {
         guard let first = entries.first else { return }
-        if spans.last?.last != first.index - 1 { spans = [Span(last: first.index - 1, term: previousTerm, bytes: 0)] }
+        if spans.last?.last != first.index - 1 { spans = [Span(last: first.index - 1, term: previousTerm)] }
         for entry in entries {
             if entry.index == first.index || spans.last?.term != entry.term {
-                spans.append(Span(last: 0, term: entry.term, bytes: 0))
+                spans.append(Span(last: 0, term: entry.term))
             }
             spans[spans.count - 1].last = entry.index
-            spans[spans.count - 1].bytes += entry.encodedSize
         }
         // A new member gets a snapshot: the store need not be what the log makes.
         forget(through: 1)
@@ -61,7 +59,7 @@ final class WALArchive: LogArchive {
         guard let first = spans.first, first.last < index else { return }
         spans.removeAll { $0.last < index }
         if let next = spans.first, next.last > index {
-            spans.insert(Span(last: index, term: next.term, bytes: 0), at: 0)
+            spans.insert(Span(last: index, term: next.term), at: 0)
         }
     }
 
@@ -76,15 +74,6 @@ final class WALArchive: LogArchive {
     /// return, and only the leader of the time knew where their logs end. So what the last purge has kept stays.
     func placeOfAbsentMembers(firstAvailable: UInt64) -> UInt64? {
         absent.values.contains { $0 + 1 >= firstAvailable } ? max(keptFrom, firstAvailable) - 1 : nil
-    }
-
-    /// Forgets the oldest entries while they outweigh `bytes`, but none after `needed`.
-    func limit(to bytes: Int, keepingAfter needed: UInt64) {
-        var total = 0
-        for span in spans.reversed() {
-            total += span.bytes
-            if total > bytes { return forget(through: min(span.last, needed)) }
-        }
     }
 
     private func span(with index: UInt64) -> Span? {

@@ -157,24 +157,30 @@ package final class BackendWork {
             let file = AutopilotFile(beside: snapshots.path, on: disk)
             do { try file.write(record) } catch { reached(.postponed(.autopilot, error)) }
         case .prepareSegment(let log):
+            // A backlog can fill a small disk long before the next purge.
+            if freeBytes < GradualRemoval.scarceBytes { purgeSegments(keeping: nil, reached) }
             // The segment is then created on demand, and there may be space by that time.
             do { try log.prepareNextSegment() } catch { reached(.postponed(.segment, error)) }
         case .defragment(let work): defragmentation = work
         case .saveHistory(let record): save(record, reached)
         case .readDecision: if let decision = history.decision.read() { tell(.decided(decision)) }
         case .purge(let index, let needed):
-            if kept.segments > 0 {
-                var segments = kept.segments
-                if let needed, (try? disk.freeBytes(walDirectory)) ?? 0 >= needed.reserve {
-                    segments = max(
-                        segments, WriteAheadLog.segmentCount(from: needed.from, disk: disk, directory: walDirectory))
-                }
-                removing(reached) {
-                    try WriteAheadLog.purge(disk: disk, directory: walDirectory, keeping: segments)
-                }
-            }
+            purgeSegments(keeping: needed, reached)
             if kept.snapshots > 0 { removing(reached) { try snapshots.purge(keeping: kept.snapshots, below: index) } }
         }
+    }
+
+    private var freeBytes: Int { (try? disk.freeBytes(walDirectory)) ?? 0 }
+
+    private func purgeSegments(keeping needed: NeededLog?, _ reached: (Stage) -> Void) {
+        guard kept.segments > 0 else { return }
+        var segments = kept.segments
+        if let needed, freeBytes >= needed.reserve {
+            segments = max(segments, WriteAheadLog.segmentCount(from: needed.from, disk: disk, directory: walDirectory))
+        }
+        removing(reached) { try WriteAheadLog.purge(disk: disk, directory: walDirectory, keeping: segments) }
+        // Where space is scarce, this makes the disk reclaim it at once.
+        _ = freeBytes
     }
 
     /// Does one step of the defragmentation, and returns its outcome once it is over; the owner fills in the times.
