@@ -205,7 +205,7 @@ def literal(name: bytes, value: bytes) -> bytes:
 class SlowReader:
     """A client that opens all windows, asks for everything and reads nothing."""
 
-    def __init__(self, member: Member, path: bytes = b"/etcdserverpb.KV/Range"):
+    def __init__(self, member: Member, path: bytes = b"/etcdserverpb.KV/Range", fields: bytes = b""):
         self.socket = socket.socket()
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16_384)
         self.socket.connect(("127.0.0.1", member.port))
@@ -213,7 +213,7 @@ class SlowReader:
             (b":method", b"POST"), (b":scheme", b"http"), (b":path", path), (b":authority", b"etcd"),
             (b"content-type", b"application/grpc"), (b"te", b"trailers"),
         ))
-        request = b"\x0a\x01\x00\x12\x01\x00"  # from the least key to the last
+        request = b"\x0a\x01\x00\x12\x01\x00" + fields  # from the least key to the last
         windows = frame(4, 0, 0, struct.pack(">HI", 4, 2**31 - 1)) + frame(8, 0, 0, struct.pack(">I", 2**31 - 70_000))
         self.socket.sendall(
             b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + windows + frame(1, 4, 1, head)

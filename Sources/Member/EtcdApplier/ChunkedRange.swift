@@ -317,7 +317,8 @@ package final class ChunkedRange: @unchecked Sendable {
         try sort(&found)
         let wanted = request.limit > 0 ? min(Int(clamping: request.limit), found.count) : found.count
         more = wanted < found.count
-        found.removeLast(found.count - wanted)
+        // A copy, since removing the others would not free their memory.
+        if more { found = Array(found[..<wanted]) }
         length = found.reduce(0) { $0 + $1.size }
         candidates = found
     }
