@@ -11,7 +11,7 @@ from harness import slow_reads
 from harness.cluster import GO, OURS
 from harness.waiting import thread_files, wait_until
 from test_repair import database, reconnect
-from test_storage import SlowReader
+from test_storage import SlowReader, resident_anonymous
 
 pytestmark = pytest.mark.ours_only
 
@@ -104,6 +104,21 @@ def test_a_stalled_reader_gets_more_than_a_stream_may_queue_although_its_revisio
         assert reader.read_all() > 8_000 * 10_000
 
 
+def test_unread_sorted_lists_hold_no_memory_for_keys_beyond_their_limit(cluster_with):
+    (member,) = cluster_with(OURS, unsafe_no_fsync=True).members
+    write(member, range(100_000), size=1)
+    for key in range(10):
+        member.put(f"z{key}", "x" * 1_000_000)
+    before = resident_anonymous(member)
+    with contextlib.ExitStack() as stack:
+        for _ in range(40):
+            # The last ten, in descending order.
+            reader = stack.enter_context(contextlib.closing(SlowReader(member, fields=b"\x18\x0a\x28\x02")))
+            wait_until(lambda reader=reader: len(reader.socket.recv(2_000, socket.MSG_PEEK)) == 2_000, "the response to begin")
+        # Sorting takes 48 bytes for each key.
+        assert resident_anonymous(member) - before < 40 * 48 * 100_000
+
+
 def test_a_compaction_just_under_the_quota_raises_no_alarm(cluster_with):
     (member,) = cluster_with(OURS).members
     write(member, range(30_000), size=550)
@@ -191,18 +206,28 @@ def test_a_follower_that_catches_up_across_compactions_stays_within_the_quota(cl
     assert not leader.ask("Maintenance.Alarm").alarms
 
 
-def test_a_genuine_follower_that_left_before_a_compaction_is_sent_no_more_than_it_has_room_for(cluster_with):
-    cluster = cluster_with(OURS, OURS, GO, snapshot_count=100, quota_backend_bytes=24_000_000)
+@pytest.mark.parametrize("missed", ["compaction", "defragmentation", "small entries that store much"])
+def test_a_follower_is_sent_no_more_than_it_surely_has_room_for(cluster_with, missed):
+    cluster = cluster_with(OURS, OURS, GO, snapshot_count=10, quota_backend_bytes=24_000_000)
     leader, _, absent = cluster.members
     cluster.move_leader(leader)
-    write(leader, [key % 100 for key in range(3_000)])
+    write(leader, [key % 100 for key in range(2_500)])
+    if missed != "compaction":
+        compact(leader)
+    for _ in range(50):
+        leader.put("before")
     cluster.wait_applied(cluster.revision())
     absent.stop()
     compact(leader)
-    write(leader, range(1_500))
+    if missed == "defragmentation":
+        leader.ask("Maintenance.Defragment")
+    value = {"ignore_value": True} if missed.startswith("small") else {"value": bytes(VALUE)}
+    for _ in range(12):
+        leader.ask("KV.Txn", success=[{"request_put": {"key": b"k%06d" % key, **value}} for key in range(100)])
     cluster.each(lambda member: [member.put("small", "x") for _ in range(700)], [leader] * 8)
+    logged = len(leader.log())
     absent.start()
     reconnect(absent)
     wait_until(lambda: absent.get("small", serializable=True), "the follower to catch up")
-    assert "sending database snapshot" in leader.log()
+    assert "sending database snapshot" in leader.log()[logged:]
     absent.put("after")

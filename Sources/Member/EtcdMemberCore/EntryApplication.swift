@@ -20,8 +20,10 @@ extension MemberCore {
         {
             applier.mayWaitForDisk = false
             applyAllowance?.bytes -= entry.data.count
-            brake.applied(bytes: entry.data.count)
-            backlogLimit.applied(bytes: entry.data.count)
+            // A deletion or a put with `ignore_value` stores far more than its entry has.
+            let bytes = max(entry.data.count, exchange(&storedByEntry, with: 0))
+            brake.applied(bytes: bytes)
+            backlogLimit.applied(bytes: bytes)
             keepPace(now: now)
             let responses = committed.removeFirst()
             if !responses.isEmpty { route(responses) }
@@ -39,7 +41,9 @@ extension MemberCore {
         case .normal:
             let version = clusterVersion
             let applier = applier
+            let pending = applier.backend.pendingBytes
             let progress = usingStore { applier.apply(entry, now: now, budget: &budget) }
+            storedByEntry += applier.backend.pendingBytes - pending
             // The file is slow, and the clients of what is applied have waited long enough.
             if wasStoodIn { budget = 0 }
             guard case .applied(let outcome) = progress else { return false }

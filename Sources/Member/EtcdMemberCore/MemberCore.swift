@@ -80,6 +80,8 @@ package final class MemberCore {
     /// Nil if followers get only the entries in memory.
     let archive: WALArchive?
     var backlogLimit = BacklogLimit()
+    /// The bytes that the entry being applied has written to the backend so far.
+    var storedByEntry = 0
     /// The last entry that was applied without the backend being far behind. A leader paces a catch-up by it.
     var digestedIndex: UInt64 = 0
     package var history: OwnHistory

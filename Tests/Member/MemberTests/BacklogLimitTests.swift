@@ -3,22 +3,22 @@ import Testing
 @testable import EtcdMemberCore
 
 @Suite struct BacklogLimitTests {
-    /// Each entry has 100 bytes, and leaves the next of `sizes` in use of a file of 550.
+    /// Each entry has 100 bytes, and leaves a file of the next of `sizes`.
     @Test(arguments: [
         (sizes: [100, 200, 300, 400, 500], quota: 0, lastTooOld: UInt64(0)),
         // More bytes than a snapshot.
-        ([100, 100, 100, 100, 100, 100, 100], 0, 2),
+        ([350, 350, 350, 350, 350], 0, 2),
         // More than fit under the quota.
-        ([100, 100, 100, 100], 600, 1),
-        // Who left before the compaction has less room.
-        ([500, 500, 100, 100], 600, 3),
-        ([550], 600, 1),
+        ([400, 400, 400, 400], 1_000, 1),
+        // Who left before the defragmentation has less room.
+        ([700, 700, 400, 400], 1_000, 3),
+        ([900], 1_000, 1),
     ])
     func theOldestEntryThatIsWorthSending(sizes: [Int], quota: Int, lastTooOld: UInt64) {
         var limit = BacklogLimit()
         for (index, size) in zip(UInt64(1)..., sizes) {
             limit.applied(bytes: 100)
-            limit.note(index: index, fileSize: 550, sizeInUse: size, quota: quota)
+            limit.note(index: index, fileSize: size, quota: quota)
         }
         #expect(limit.lastTooOld == lastTooOld)
     }

@@ -10,7 +10,7 @@ struct BacklogBrake {
     /// Of the backend's commit in progress.
     var committingBytes = 0
     /// Of about the last 64 entries.
-    private var meanBytes = 0
+    private(set) var meanBytes = 0
     /// The bytes that have yet to be applied in this period, and its end.
     private var owed = 0
     private var deadline: Int64 = 0
@@ -47,7 +47,8 @@ extension MemberCore {
         guard applier.store.compactionPending, !applier.isOutOfSpace, !isLeader else { return false }
         let backend = applier.backend
         let file = (backend.fileSize, backend.sizeInUse, backend.pendingBytes)
-        let left = (committed.bytes, max(announcedCommit, committedIndex) - committedIndex)
+        let here = max(committed.bytes, Int(max(committedIndex, appliedIndex) - appliedIndex) * brake.meanBytes)
+        let left = (here, max(announcedCommit, committedIndex) - committedIndex)
         return !backend.isWithinEntry && brake.holds(left: left, file, quota: Int(quota.bytes))
     }
 }

@@ -19,9 +19,7 @@ extension MemberCore {
         guard let archive else { return }
         let backend = applier.backend
         let coming = brake.committingBytes + backend.pendingBytes
-        backlogLimit.note(
-            index: appliedIndex, fileSize: backend.fileSize + coming, sizeInUse: backend.sizeInUse,
-            quota: Int(quota.bytes))
+        backlogLimit.note(index: appliedIndex, fileSize: backend.fileSize + coming, quota: Int(quota.bytes))
         let useless = max(backlogLimit.lastTooOld, applier.clusterForms.lastUnreadable)
         archive.forget(through: min(useless, transfers.neededFrom))
     }
