@@ -206,14 +206,13 @@ def test_a_follower_that_catches_up_across_compactions_stays_within_the_quota(cl
     assert not leader.ask("Maintenance.Alarm").alarms
 
 
-@pytest.mark.parametrize("missed", ["compaction", "defragmentation", "small entries that store much"])
+@pytest.mark.parametrize("missed", ["defragmentation", "small entries that store much"])
 def test_a_follower_is_sent_no_more_than_it_surely_has_room_for(cluster_with, missed):
-    cluster = cluster_with(OURS, OURS, GO, snapshot_count=10, quota_backend_bytes=24_000_000)
+    cluster = cluster_with(OURS, OURS, OURS, snapshot_count=10, quota_backend_bytes=24_000_000, unsafe_no_fsync=True)
     leader, _, absent = cluster.members
     cluster.move_leader(leader)
     write(leader, [key % 100 for key in range(2_500)])
-    if missed != "compaction":
-        compact(leader)
+    compact(leader)
     for _ in range(50):
         leader.put("before")
     cluster.wait_applied(cluster.revision())
@@ -231,3 +230,23 @@ def test_a_follower_is_sent_no_more_than_it_surely_has_room_for(cluster_with, mi
     wait_until(lambda: absent.get("small", serializable=True), "the follower to catch up")
     assert "sending database snapshot" in leader.log()[logged:]
     absent.put("after")
+
+
+@pytest.mark.parametrize(("kind", "quota", "gets_snapshot"), [(OURS, 100, False), (OURS, 12, True), (GO, 100, True)])
+def test_a_backlog_across_a_compaction_goes_to_a_follower_that_reports_room(cluster_with, kind, quota, gets_snapshot):
+    cluster = cluster_with(OURS, OURS, kind, snapshot_count=10, unsafe_no_fsync=True)
+    leader, _, absent = cluster.members
+    cluster.move_leader(leader)
+    write(leader, range(1_000))
+    cluster.wait_applied(cluster.revision())
+    absent.stop()
+    for _ in range(8):
+        write(leader, range(100))
+        compact(leader)
+    cluster.each(lambda member: [member.put("small", "x") for _ in range(700)], [leader] * 8)
+    logged = len(leader.log())
+    absent.options["quota-backend-bytes"] = quota * 1_000_000
+    absent.start()
+    reconnect(absent)
+    wait_until(lambda: absent.get("small", serializable=True), "the follower to catch up")
+    assert ("sending database snapshot" in leader.log()[logged:]) == gets_snapshot

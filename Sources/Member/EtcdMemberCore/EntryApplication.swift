@@ -23,7 +23,7 @@ extension MemberCore {
             // A deletion or a put with `ignore_value` stores far more than its entry has.
             let bytes = max(entry.data.count, exchange(&storedByEntry, with: 0))
             brake.applied(bytes: bytes)
-            backlogLimit.applied(bytes: bytes)
+            backlogLimit.applied(entry.index, bytes: bytes, isCompacting: applier.store.compactionPending)
             keepPace(now: now)
             let responses = committed.removeFirst()
             if !responses.isEmpty { route(responses) }

@@ -84,6 +84,8 @@ package final class MemberCore {
     var storedByEntry = 0
     /// The last entry that was applied without the backend being far behind. A leader paces a catch-up by it.
     var digestedIndex: UInt64 = 0
+    /// The bytes by which the file may grow under the quota, as of the last turn; at least 1, since 0 means that a member does not tell.
+    var room: UInt64 = 0
     package var history: OwnHistory
     var snapshotIntake = SnapshotIntake()
     var recordsDigest = RecordsDigest()
@@ -530,7 +532,7 @@ package final class MemberCore {
         }
         if message.type == .heartbeatResponse {
             (message.index, message.commit) = (commitWatchdog.durableIndex, digestedIndex)
-            message.logTerm = connectedVoters
+            (message.logTerm, message.vote) = (connectedVoters, room)
             message.reject = stopping.contains(settings.memberID)
             if watchdog.isWriting { PeerWrites.markAsWriting(&message) }
         }

@@ -17,9 +17,22 @@ import Testing
     func theOldestEntryThatIsWorthSending(sizes: [Int], quota: Int, lastTooOld: UInt64) {
         var limit = BacklogLimit()
         for (index, size) in zip(UInt64(1)..., sizes) {
-            limit.applied(bytes: 100)
+            limit.applied(index, bytes: 100, isCompacting: false)
             limit.note(index: index, fileSize: size, quota: quota)
         }
         #expect(limit.lastTooOld == lastTooOld)
+    }
+
+    /// Of five entries with 100 bytes each, the second is a compaction.
+    @Test(
+        arguments: [(1, 1_000, true), (1, 999, false), (4, 400, true), (2, nil, false), (3, nil, true)]
+            as [(UInt64, UInt64?, Bool)])
+    func aFollowerGetsWhatItHasRoomFor(next: UInt64, room: UInt64?, isSafe: Bool) {
+        var limit = BacklogLimit()
+        for index in UInt64(1)...5 {
+            limit.applied(index, bytes: 100, isCompacting: index == 2)
+            limit.note(index: index, fileSize: 1_000, quota: 0)
+        }
+        #expect(limit.isSafe(from: next, room: room) == isSafe)
     }
 }

@@ -13,6 +13,8 @@ import Testing
         // A member that leads by now wants older ones, too late.
         archive.notePurge(before: 5)
         #expect(archive.take(from: next, for: 2, maximumSize: .max).isEmpty)
+        #expect(archive.nextReads { _ in true }.isEmpty)
+        archive.judgeFeed(of: 2) { _ in true }
         let read = try #require(archive.nextReads { _ in true }.first).read
         archive.finish(read, for: 2, nil)
         #expect(archive.term(of: next - 1) == nil)

@@ -1,6 +1,5 @@
-/// How far a follower may lag and still be sent entries. More would cost more than a snapshot, or could fill the quota of a follower
-/// that does not wait for its compactions, as etcd does not. Its file is as large as this one was when it left, and
-/// its free pages may be of no use.
+/// How far a follower may lag and still be sent entries. More would cost more than a snapshot, or could fill its quota: a backlog
+/// outruns the compactions in it, and free pages may be too scattered to use.
 struct BacklogLimit {
     /// Consecutive entries.
     private struct Stretch {
@@ -18,14 +17,28 @@ struct BacklogLimit {
     /// A follower that lacks this entry is better served by a snapshot.
     private(set) var lastTooOld: UInt64 = 0
 
-    mutating func applied(bytes: Int) { open.bytes += bytes }
+    private var lastBesideCompaction: UInt64 = 0
+
+    mutating func applied(_ index: UInt64, bytes: Int, isCompacting: Bool) {
+        open.bytes += bytes
+        if isCompacting { lastBesideCompaction = index }
+    }
+
+    /// Whether a follower whose file may grow by `room` can take the entries from `next` on. Only it knows that, since each member is
+    /// defragmented by itself. etcd does not tell, but without a compaction its file grows as if it had never left.
+    func isSafe(from next: UInt64, room: UInt64?) -> Bool {
+        guard let room else { return next > lastBesideCompaction }
+        return Self.growth(by: closed.reduce(open.bytes) { $0 + ($1.last >= next ? $1.bytes : 0) }) <= room
+    }
+
+    /// Pages may be half empty.
+    private static func growth(by bytes: Int) -> Int { 2 * bytes }
 
     /// The file has this size with the entries up to `index`. A `quota` of 0 or less is none.
     mutating func note(index: UInt64, fileSize: Int, quota: Int) {
         (open.last, open.fileSize) = (index, max(open.fileSize, fileSize))
         var (bytes, peak) = (open.bytes, open.fileSize)
-        // Pages may be half empty.
-        var fits: Bool { bytes <= fileSize && (quota <= 0 || peak + 2 * bytes <= quota) }
+        var fits: Bool { bytes <= fileSize && (quota <= 0 || peak + Self.growth(by: bytes) <= quota) }
         if !fits || open.bytes > fileSize / Self.stretchesPerFile {
             closed.append(exchange(&open, with: Stretch(fileSize: fileSize)))
             bytes = 0

@@ -17,12 +17,14 @@ extension MemberCore {
 
     func limitArchive() {
         guard let archive else { return }
-        let backend = applier.backend
-        let coming = brake.committingBytes + backend.pendingBytes
-        backlogLimit.note(index: appliedIndex, fileSize: backend.fileSize + coming, quota: Int(quota.bytes))
+        backlogLimit.note(index: appliedIndex, fileSize: comingFileSize, quota: Int(quota.bytes))
         let useless = max(backlogLimit.lastTooOld, applier.clusterForms.lastUnreadable)
         archive.forget(through: min(useless, transfers.neededFrom))
     }
+
+    func measureRoom() { room = quota.bytes > 0 ? UInt64(max(1, Int(quota.bytes) - comingFileSize)) : .max }
+
+    private var comingFileSize: Int { applier.backend.fileSize + brake.committingBytes + applier.backend.pendingBytes }
 
     /// The order to remove old files now.
     func planPurge() -> BackendWork.Order {
@@ -56,6 +58,9 @@ extension MemberCore {
         let (member, told) = (heartbeatResponse.from, heartbeatResponse.commit)
         archive.note(
             digested: told > 0 && !standstill.lacksQuorum ? told : raft.status.progress[member]?.match ?? 0, by: member)
+        let room = heartbeatResponse.vote > 0 ? heartbeatResponse.vote : nil
+        // What follows a snapshot is always sent, or there would be no end of them.
+        archive.judgeFeed(of: member) { $0 > transfers.neededFrom || backlogLimit.isSafe(from: $0, room: room) }
     }
 }
 

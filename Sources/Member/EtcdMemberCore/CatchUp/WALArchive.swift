@@ -19,6 +19,8 @@ final class WALArchive: LogArchive {
         var entries: ArraySlice<Entry> = []
         var position: LogRead.Position?
         var isWanted = false
+        /// Whether the follower is known to have room.
+        var isSafe = false
         /// The reads that the follower may still have in memory.
         var undigested: [(last: UInt64, bytes: Int)] = []
     }
@@ -98,11 +100,22 @@ final class WALArchive: LogArchive {
     /// `member` has applied the entries up to `index`.
     func note(digested index: UInt64, by member: UInt64) { feeds[member]?.undigested.removeAll { $0.last <= index } }
 
+    /// Nothing is read for `member` before `isSafe` has accepted its next entry. If that refuses, Raft sends a snapshot.
+    func judgeFeed(of member: UInt64, isSafe: (UInt64) -> Bool) {
+        guard let next = feeds[member]?.next else { return }
+        if isSafe(next) {
+            feeds[member]?.isSafe = true
+        } else {
+            feeds[member] = nil
+            forget(through: next)
+        }
+    }
+
     /// The reads to begin now, each to be reported to ``finish(_:for:_:)``. Members for which `isFed` is false are forgotten.
     func nextReads(isFed: (UInt64) -> Bool) -> [(member: UInt64, read: LogRead)] {
         feeds = feeds.filter { isFed($0.key) }
         return feeds.sorted { $0.key < $1.key }.compactMap { member, feed in
-            guard feed.isWanted, feed.undigested.reduce(0, { $0 + $1.bytes }) < window,
+            guard feed.isWanted, feed.isSafe, feed.undigested.reduce(0, { $0 + $1.bytes }) < window,
                 let span = span(with: feed.next),
                 reading.insert(member).inserted
             else { return nil }

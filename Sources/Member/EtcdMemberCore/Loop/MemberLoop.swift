@@ -284,6 +284,7 @@ package final class MemberLoop {
         noteTerm()
         requests.admit(core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace, &pending.answers)
         requests.propose(to: core, now: now, stamp: stamp)
+        core.measureRoom()
         var output = core.process(now: now)
         if !hasBegun && pace.actsUnasked { begin() }
         // Before the store is used again: a stand-in must not overtake these.
