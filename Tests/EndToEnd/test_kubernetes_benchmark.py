@@ -15,6 +15,7 @@ from types import SimpleNamespace
 import pytest
 
 from harness import settings
+from harness.cluster import OURS
 from harness.member import clean_environment
 from harness.waiting import wait_until
 
@@ -139,6 +140,15 @@ def test_a_change_that_it_did_not_make_fails_the_run(member_with, running):
     ctl(member, "put", f"{PREFIX}nodes/2/299", "x" * 8_000)
     assert causes(result_of(run))[0] == "correctness"
     assert_only(member)
+
+
+def test_the_quota_of_members_that_are_not_named_counts(cluster_with):
+    named, other = cluster_with(OURS, OURS).members
+    other.stop()
+    other.options["quota-backend-bytes"] = 16_000_000
+    other.start()
+    refused = benchmark(named, "-y", "--nodes=200", "--stored-percent=100")
+    assert refused.returncode == 1 and f"{other.endpoint} is too small" in refused.stderr
 
 
 def test_a_full_store_ends_the_run(member_with, running):

@@ -81,7 +81,13 @@ enum KubernetesBenchmark {
 
     /// Refuses a run that would raise NOSPACE, which stops the writes of everybody else, too.
     private static func checkQuota(_ plan: KubernetesPlan, _ connection: Connection) async throws {
-        for endpoint in connection.configuration.endpoints {
+        // Any member raises the alarm for all.
+        let given = connection.configuration.endpoints
+        let others = ((try? await connection.etcd.cluster.members()) ?? []).compactMap { member in
+            let endpoints = (try? Etcd.Endpoint.list(member.clientURLs.joined(separator: ","))) ?? []
+            return endpoints.contains(where: given.contains) ? nil : endpoints.first
+        }
+        for endpoint in given + others {
             let status = try? await connection.etcd.maintenance.status(of: endpoint)
             var quota = status?.databaseQuota ?? 0
             // Before 3.6, only the metrics have it.
