@@ -244,9 +244,11 @@ def test_a_backlog_across_a_compaction_goes_to_a_follower_that_reports_room(clus
         write(leader, range(100))
         compact(leader)
     cluster.each(lambda member: [member.put("small", "x") for _ in range(700)], [leader] * 8)
-    logged = len(leader.log())
+    logged, before = len(leader.log()), len(absent.log())
     absent.options["quota-backend-bytes"] = quota * 1_000_000
     absent.start()
     reconnect(absent)
     wait_until(lambda: absent.get("small", serializable=True), "the follower to catch up")
     assert ("sending database snapshot" in leader.log()[logged:]) == gets_snapshot
+    # Its first proposal must not be in the snapshot.
+    assert "failed to publish" not in absent.log()[before:]

@@ -13,6 +13,9 @@ package protocol LogArchive: AnyObject {
 extension RawNode {
     package func use(_ archive: any LogArchive) { replica.archive = archive }
 
+    /// The next entry that a leader sends to `member`.
+    package func nextIndex(of member: UInt64) -> UInt64? { replica.tracker[member]?.next }
+
     package func continueAppends(to member: UInt64) {
         guard damage == nil, replica.role == .leader else { return }
         while replica.sendAppend(to: member, sendIfEmpty: false) {}

@@ -97,6 +97,8 @@ final class WALArchive: LogArchive {
 
     var isFeeding: Bool { !feeds.isEmpty }
 
+    func isFed(_ member: UInt64) -> Bool { feeds[member]?.isSafe == true }
+
     /// `member` has applied the entries up to `index`.
     func note(digested index: UInt64, by member: UInt64) { feeds[member]?.undigested.removeAll { $0.last <= index } }
 

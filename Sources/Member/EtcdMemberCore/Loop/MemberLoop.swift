@@ -154,6 +154,7 @@ package final class MemberLoop {
     /// takes as long as several requests.
     private var applied = MemberCore.Output()
     private var snapshotsToRecord: [Snapshot] = []
+    var laggingProposals: [UInt64: (message: Message, deadline: Int64)] = [:]
     /// Why the member must end, once that is known.
     private var end: EndReason?
 
@@ -226,9 +227,7 @@ package final class MemberLoop {
         case .databaseRemoved: if !defragmentations.isBusy { defragment { _ in } }
         case .messages(let messages):
             if let sender = messages.first?.from { core.heard(from: sender, now: now) }
-            for message in messages where !takeForProposals(message) && core.snapshotIntake.passes(message) {
-                core.step(message)
-            }
+            for message in messages where !keepsBehindSnapshot(message) { receive(message) }
         case .unreachable(let peer):
             core.reportUnreachable(peer)
             if peer == core.leader { requests.forgetFlights() }
@@ -266,6 +265,10 @@ package final class MemberLoop {
 
     // MARK: A turn
 
+    func receive(_ message: Message) {
+        if !takeForProposals(message), core.snapshotIntake.passes(message) { core.step(message) }
+    }
+
     /// Runs everything that is due. The result is work for peers and for the log's disk, so it is carried out first.
     package func advance() -> Dispatch {
         wantsTurn = false
@@ -281,6 +284,7 @@ package final class MemberLoop {
             pending.backendWork.append(.removeSentDatabase(index: index))
         }
         if let order = core.beginSnapshotComparison() { pending.backendWork.append(order) }
+        releaseLaggingProposals()
         noteTerm()
         requests.admit(core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace, &pending.answers)
         requests.propose(to: core, now: now, stamp: stamp)
