@@ -182,6 +182,19 @@ import Testing
         #expect(scene.leader.core.log.firstIndex == scene.leader.core.snapshotIndex + 1)
     }
 
+    @Test(arguments: [false, true]) func oneEntryFollowsASnapshot(isWrittenMeanwhile: Bool) throws {
+        var scene = try Scene()
+        scene.trio.carriesSnapshots = false
+        try scene.heal()
+        let (message, _) = try #require(scene.leader.snapshots.first)
+        let index = try #require(message.snapshot?.metadata.index)
+        if isWrittenMeanwhile { try scene.put("meanwhile", "1") }
+        try scene.trio.settle()
+        scene.leader.take(.snapshotReported(to: scene.lateID, succeeded: true))
+        try scene.trio.settle()
+        #expect(scene.leader.core.committedIndex == index + 1)
+    }
+
     @Test func aSnapshotThatWasLostIsSentAgain() throws {
         var scene = try Scene()
         scene.trio.carriesSnapshots = false

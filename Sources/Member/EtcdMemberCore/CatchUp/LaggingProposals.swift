@@ -2,7 +2,7 @@ import EtcdRaft
 import EtcdRaftMessages
 
 /// A member never learns the outcome of a proposal that its snapshot covers. One that starts proposes its own attributes, and etcd then
-/// serves nobody until it has timed out and applied another entry. So a proposal waits until the snapshot's index is fixed.
+/// serves nobody until that has timed out. So a proposal waits until the snapshot's index is fixed.
 extension MemberLoop {
     /// Whether `message` is kept for that. A member's next proposal releases it, which keeps their order and bounds the memory.
     func keepsBehindSnapshot(_ message: Message) -> Bool {

@@ -234,7 +234,15 @@ package final class MemberLoop {
         case .gone(let peer): if core.processEnded(of: peer, now: now) { note(.leaderEnded(peer)) }
         // It may be another process, with another log. Raft probes it then, and a probe tells the leader's history.
         case .connected(let peer): core.reportUnreachable(peer)
-        case .snapshotReported(let peer, let succeeded): core.reportSnapshot(to: peer, succeeded: succeeded)
+        case .snapshotReported(let peer, let succeeded):
+            let transfer = core.transfers.underWay[peer]
+            core.reportSnapshot(to: peer, succeeded: succeeded)
+            // etcd 3.7 takes itself for far behind, and refuses to propose, until it has applied an entry after its snapshot.
+            if succeeded, core.isLeader, transfer?.repair == nil,
+                transfer?.message.snapshot?.metadata.index == core.committedIndex
+            {
+                try? core.raft.propose([core.entryWithoutEffect()])
+            }
         case .versions(let servers): versions.take(servers, core, now: now)
         case .removedByPeers: perform(.membership(.removed))
         case .decided(let decision): follow(decision)
