@@ -3,6 +3,7 @@
 import contextlib
 import os
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -117,6 +118,22 @@ def test_unread_sorted_lists_hold_no_memory_for_keys_beyond_their_limit(cluster_
             wait_until(lambda reader=reader: len(reader.socket.recv(2_000, socket.MSG_PEEK)) == 2_000, "the response to begin")
         # Sorting takes 48 bytes for each key.
         assert resident_anonymous(member) - before < 40 * 48 * 100_000
+
+
+def test_hashes_beside_a_compaction_are_right_and_keep_no_pages(cluster_with):
+    (member,) = cluster_with(OURS, backend_batch_interval="5ms", unsafe_no_fsync=True).members
+    write(member, range(5_000))
+    write(member, range(0, 5_000, 2))
+    member.ask("KV.Compact", revision=2, physical=True)
+    revision = member.put("last").header.revision
+    size, before = member.ask("Maintenance.Status").dbSize, member.ask("Maintenance.HashKV").hash
+    with ThreadPoolExecutor(60) as pool:
+        calls = [pool.submit(member.ask, "Maintenance.HashKV") for _ in range(60)]
+        calls[0].result()
+        member.ask("KV.Compact", revision=revision - 1, physical=True)
+    right = {2: before, revision - 1: member.ask("Maintenance.HashKV").hash}
+    assert all(call.result().hash == right[call.result().compact_revision] for call in calls)
+    assert member.ask("Maintenance.Status").dbSize < 1.2 * size
 
 
 def test_a_compaction_just_under_the_quota_raises_no_alarm(cluster_with):

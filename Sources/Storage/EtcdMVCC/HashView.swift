@@ -81,6 +81,24 @@ package struct HashView: Sendable {
         return hash
     }
 
+    /// The same hash from the file, which that verifies. Each `chunk` of bytes is read from the `latest` view, since an old one would keep
+    /// the pages that a compaction frees. Nil if a compaction has meanwhile taken changes that count.
+    package func hashOfFile(at requested: Int64, chunk: Int = 2 << 20, latest: () -> StoreView) throws(StoreError)
+        -> RevisionHash?
+    {
+        defer { withExtendedLifetime(index) {} }
+        var isWhole = true
+        let hash = try RevisionHash.compute(
+            requested, index: index.reader, currentRevision: currentRevision, compactedRevision: compactedRevision,
+            chunk: chunk
+        ) {
+            let view = latest()
+            if view.compactedRevision != compactedRevision || view.currentRevision < currentRevision { isWhole = false }
+            return view.backend
+        }
+        return isWhole ? hash : nil
+    }
+
     /// The CRC-32C of the key-values that exist at `revision`, in key order. Nil if that cannot be read, or `goesOn` returns false.
     package func hash(ofKeysAt revision: Int64, while goesOn: () -> Bool) -> UInt32? {
         guard revision >= compactedRevision, revision <= currentRevision else { return nil }

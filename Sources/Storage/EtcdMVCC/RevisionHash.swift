@@ -73,9 +73,10 @@ public struct RevisionHash: Sendable, Equatable {
         if main > compactRevision { byOtherRule = byOtherRule.map(update) }
     }
 
-    /// The hash of what the file holds; ``HashView`` has it without reading that.
+    /// The hash of what the file holds; ``HashView`` has it without reading that. It asks for the `backend` after each `chunk` of bytes.
     static func compute(
-        _ requested: Int64, index: IndexReader, backend: BackendView, currentRevision: Int64, compactedRevision: Int64
+        _ requested: Int64, index: IndexReader, currentRevision: Int64, compactedRevision: Int64, chunk: Int = .max,
+        backend: () -> BackendView
     ) throws(StoreError) -> RevisionHash {
         var (hash, keptAt) = try begin(
             requested, index: index, currentRevision: currentRevision, compactedRevision: compactedRevision)
@@ -91,18 +92,27 @@ public struct RevisionHash: Sendable, Equatable {
         }
         kept.sort()
         var position = 0
+        var next: RevisionKey? = RevisionKey(main: 0, sub: 0)
         do throws(BackendError) {
-            try backend.forEach(fromMain: 0) { key, value in
-                if key.main > hash.revision { return false }
-                // This leaves out a tombstone at the compacted revision, too, which members up to 3.4.33 and 3.5.15 drop
-                // and later ones keep.
-                if key.main <= compactedRevision {
-                    let change = Revision(main: key.main, sub: key.sub)
-                    while position < kept.count && kept[position] < change { position += 1 }
-                    guard position < kept.count, kept[position] == change else { return true }
+            while let start = next.take() {
+                var bytes = 0
+                try backend().forEach(fromMain: start.main, sub: start.sub) { key, value in
+                    if key.main > hash.revision { return false }
+                    if bytes >= chunk, start < key {
+                        next = key
+                        return false
+                    }
+                    bytes += value.count
+                    // This leaves out a tombstone at the compacted revision, too, which members up to 3.4.33 and 3.5.15 drop
+                    // and later ones keep.
+                    if key.main <= compactedRevision {
+                        let change = Revision(main: key.main, sub: key.sub)
+                        while position < kept.count && kept[position] < change { position += 1 }
+                        guard position < kept.count, kept[position] == change else { return true }
+                    }
+                    hash.add(at: key.main) { crc in CRC32C.update(key.withBytes { CRC32C.update(crc, $0) }, value) }
+                    return true
                 }
-                hash.add(at: key.main) { crc in CRC32C.update(key.withBytes { CRC32C.update(crc, $0) }, value) }
-                return true
             }
         } catch {
             throw .backend(error)

@@ -15,7 +15,7 @@ public final class StoreView: Sendable {
     package let isCompacting: Bool
 
     private let index: IndexSnapshot
-    private let backend: BackendView
+    let backend: BackendView
 
     init(
         index: IndexSnapshot, backend: BackendView, currentRevision: Int64, compactedRevision: Int64,
@@ -222,8 +222,9 @@ public final class StoreView: Sendable {
     /// The hash of the history up to the revision, 0 for the current one; see ``RevisionHash``.
     public func hashByRevision(_ revision: Int64) throws(StoreError) -> RevisionHash {
         try RevisionHash.compute(
-            revision, index: index.reader, backend: backend, currentRevision: currentRevision,
-            compactedRevision: compactedRevision)
+            revision, index: index.reader, currentRevision: currentRevision,
+            compactedRevision: compactedRevision
+        ) { backend }
     }
 
     package var hashes: HashView {

@@ -113,14 +113,13 @@ final class HashStore: Sendable {
     func hash(
         at revision: Int64, readsFile: Bool, answer: @escaping @Sendable (Result<RevisionHash, StoreError>) -> Void
     ) {
-        let latest = publisher.latest()
-        let (view, file) = (latest.hashes, readsFile ? latest : nil)
+        let view = publisher.latest().hashes
         request { [self] in
             // Looked up on this thread, after the compactions that were queued to be hashed before.
             if let kept = state.withLock({ $0.kept.hash(at: revision, currentRevision: view.currentRevision) }) {
                 return answer(.success(kept))
             }
-            answer(Result { () throws(StoreError) in try self.hash(view, file, at: revision) })
+            answer(Result { () throws(StoreError) in try self.hash(view, at: revision, readsFile: readsFile) })
         }
     }
 
@@ -131,10 +130,10 @@ final class HashStore: Sendable {
         }
     }
 
-    private func hash(_ view: HashView, _ file: StoreView?, at revision: Int64) throws(StoreError) -> RevisionHash {
+    private func hash(_ view: HashView, at revision: Int64, readsFile: Bool) throws(StoreError) -> RevisionHash {
         let start = Clock.nanoseconds
         defer { durations.observe(nanoseconds: Clock.nanoseconds - start) }
-        if let file { return try file.hashByRevision(revision) }
+        if readsFile, let hash = try view.hashOfFile(at: revision, latest: publisher.latest) { return hash }
         guard let hash = try view.hash(at: revision) else { invariantFailure("a hash was given up unasked") }
         return hash
     }
