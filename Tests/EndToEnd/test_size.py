@@ -164,6 +164,48 @@ def test_the_thread_of_all_watchers_does_not_read_uncached_history(cluster_with)
     assert major_faults(member, "etcd-watch") - before < 9_000
 
 
+def if_modified(key: bytes, result: str, **branches) -> tuple[str, dict]:
+    return "KV.Txn", {"compare": [{"key": key, "target": "MOD", "result": result, "mod_revision": 1}], **branches}
+
+
+READING_WRITES = {
+    "conflict": lambda key: if_modified(
+        key, "EQUAL", success=[{"request_put": {"key": key}}], failure=[{"request_range": {"key": key}}]),
+    "guarded delete": lambda key: if_modified(key, "GREATER", success=[{"request_delete_range": {"key": key}}]),
+    "compared value": lambda key: ("KV.Txn", {
+        "compare": [{"key": key, "target": "VALUE", "value": b"other"}], "success": [{"request_put": {"key": key}}]}),
+    "previous of a put": lambda key: ("KV.Put", {"key": key, "prev_kv": True}),
+    "previous of a delete": lambda key: ("KV.DeleteRange", {"key": key, "prev_kv": True}),
+    "kept value": lambda key: ("KV.Put", {"key": key, "ignore_value": True}),
+}
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="it takes another process's pages")
+def test_the_applier_does_not_read_uncached_values_for_a_write(cluster_with):
+    (member,) = cluster_with(OURS, heartbeat_interval=10).members
+    write(member, range(2_000), size=12_000)
+    member.ask("KV.Compact", revision=2, physical=True)
+    slow_reads.uncache(member.process.pid, database(member))
+    keys = (b"k%06d" % key for key in range(0, 2_000, 4))
+
+    def read_by_shared_threads(make, count: int) -> int:
+        """Those that prefetch end with their work."""
+        def so_far() -> int:
+            return sum(int(text.split("read_bytes: ")[1].split()[0]) for text in (path.read_text() for path in shared))
+
+        before = so_far()
+        for _ in range(count):
+            method, fields = make(next(keys))
+            member.ask(method, **fields)
+        return so_far() - before
+
+    tasks = Path(f"/proc/{member.process.pid}/task").iterdir()
+    shared = [task / "io" for task in tasks if (task / "comm").read_text().startswith(("etcd-member", "etcd-log", "NIO-ELT"))]
+    assert len(shared) >= 3
+    wait_until(lambda: read_by_shared_threads(READING_WRITES["conflict"], 3) == 0, "the member to notice its cache misses")
+    assert {name: read_by_shared_threads(make, 20) for name, make in READING_WRITES.items()} == dict.fromkeys(READING_WRITES, 0)
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="it takes another process's pages")
 def test_a_stop_reads_no_values(cluster_with):
     """Kubernetes' events have leases, and nobody reads them, so they are the first to leave the page cache."""

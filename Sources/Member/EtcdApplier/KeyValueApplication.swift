@@ -24,7 +24,7 @@ extension Applier {
     func update(_ bytes: UnsafeRawBufferPointer) -> [UInt8]? {
         guard !alarms.isOutOfSpace, let update = UpdateRequestView(bytes), mayWrite(update.put),
             update.put.lease == 0 || lessor.contains(update.put.lease),
-            update.compare.holds(for: store.revisions(of: update.compare.key))
+            update.compare.holds(byIndexOf: store) == true
         else { return nil }
         counts.ranges += 1
         write(update.put)

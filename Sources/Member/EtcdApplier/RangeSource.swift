@@ -10,6 +10,9 @@ protocol RangeSource {
         from key: [UInt8], to end: [UInt8], revision: Int64, visit: (RawKeyValue) -> Bool
     ) throws(StoreError)
 
+    /// From the index alone.
+    func revisions(of key: [UInt8]) -> KeyRevisions
+
     /// The newest revision that a read sees.
     var visibleRevision: Int64 { get }
     /// The revision up to which history is gone, or -1.
@@ -28,6 +31,8 @@ struct ApplyingStore: RangeSource {
 
     var visibleRevision: Int64 { applier.store.visibleRevision }
     var compactedRevision: Int64 { applier.store.compactedRevision }
+
+    func revisions(of key: [UInt8]) -> KeyRevisions { applier.store.revisions(of: key) }
 
     func range(
         key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, countOnly: Bool, visit: (RawKeyValue) -> Void

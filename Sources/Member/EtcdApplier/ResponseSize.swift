@@ -45,21 +45,24 @@ package struct ResponseSize {
         return max(success, failure)
     }
 
+    package mutating func of(_ operation: RequestOp) -> Int? {
+        switch operation {
+        case .range(let range): of(range)
+        case .deleteRange(let delete): of(delete)
+        case .txn(let nested): of(nested)
+        case .put(let put): put.prevKV ? pairs(put.key, []) : 0
+        case .none: 0
+        }
+    }
+
     private mutating func of(_ operations: [RequestOp]) -> Int? {
         var sum = 0
         for operation in operations {
-            let bytes: Int?
-            switch operation {
-            case .range(let range): bytes = of(range)
-            case .deleteRange(let delete): bytes = of(delete)
-            case .txn(let nested): bytes = of(nested)
-            case .none: bytes = 0
-            case .put(let put):
-                bytes = put.prevKV ? pairs(put.key, []) : 0
+            guard let bytes = of(operation) else { return nil }
+            sum += bytes
+            if case .put(let put) = operation {
                 written.append((put.key, put.key.count + put.value.count + Self.fields + Self.framing))
             }
-            guard let bytes else { return nil }
-            sum += bytes
         }
         return sum
     }

@@ -97,6 +97,10 @@ struct TxnExecution {
         _ comparison: Compare, on source: some RangeSource, _ budget: inout Int
     ) -> Bool? {
         guard budget > 0 else { return nil }
+        if let holds = comparison.holds(byIndexOf: source) {
+            budget -= 1
+            return holds
+        }
         var left = budget
         var found = nextKey != nil
         var all = true
@@ -299,13 +303,14 @@ extension Compare {
         return holds(difference: difference)
     }
 
-    /// Whether a comparison of a revision or the version holds for a key.
-    func holds(for key: KeyRevisions) -> Bool {
-        switch target {
-        case .createRevision: holds(difference: order(key.createRevision, number))
-        case .modRevision: holds(difference: order(key.modRevision, number))
-        case .version: holds(difference: order(key.version, number))
-        case .value, .lease, .unrecognized: invariantFailure("the index is asked for what it does not know")
+    /// Whether the comparison holds; nil unless it is about a revision or the version of one key, which the index knows.
+    func holds(byIndexOf source: some RangeSource) -> Bool? {
+        guard rangeEnd.isEmpty else { return nil }
+        return switch target {
+        case .createRevision: holds(difference: order(source.revisions(of: key).createRevision, number))
+        case .modRevision: holds(difference: order(source.revisions(of: key).modRevision, number))
+        case .version: holds(difference: order(source.revisions(of: key).version, number))
+        case .value, .lease, .unrecognized: nil
         }
     }
 

@@ -267,6 +267,23 @@ public final class StoreView: Sendable {
             .allSatisfy { backend.isCached(RevisionKey(main: first + $0, sub: 0)) }
     }
 
+    /// The revisions and the version of `key`, from the index alone; zeros if it does not exist.
+    package func revisions(of key: [UInt8]) -> KeyRevisions {
+        guard let state = state(of: key, at: currentRevision) else { return KeyRevisions() }
+        return KeyRevisions(createRevision: state.created, modRevision: state.main, version: state.version)
+    }
+
+    /// Waits until the first `limit` pairs of a range are cached, and returns their number. Errors are left to the read that follows.
+    package func cache(key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int) -> Int {
+        var count = 0
+        _ = try? range(key: key, end: end, revision: revision, limit: limit) { pair in
+            // Touches each of its pages.
+            _ = CRC32C.update(0, pair.encoded)
+            count += 1
+        }
+        return count
+    }
+
     /// Has the disk read the key-values together.
     package func fetch(_ wanted: [(key: [UInt8], revision: Int64)]) {
         backend.fetch(wanted.compactMap(state).map { ($0.revisionKey, $0.storedCount) })

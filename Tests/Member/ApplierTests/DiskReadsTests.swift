@@ -71,6 +71,22 @@ import Testing
         }
     }
 
+    @Test(arguments: [
+        ("put k1000 v", ""), ("put k1000 v prev", "k1000"), ("put k1000 '' ignore-value", "k1000"),
+        ("delete k1000", ""), ("delete k end=l prev", "k"),
+        ("txn if version of k1000 = 1 then delete k1000 else get k1000", ""),
+        ("txn if version of k1000 = 2 then get a else get b ; get c count", "b"),
+        ("txn if create of missing = 0 then ( txn if mod of k1000 < 1 then get a else get b ) else get c", "b"),
+        ("txn if value of k1000 = v then get a else get b", "k1000 a b"),
+        ("txn if version of k1000 = 2 and value of k1001 = v then get a else get b", "b"),
+        ("txn if version of k to l = 1 and version of k1000 = 2 then get a else get b", "k b"),
+    ])
+    func aWritePrefetchesOnlyWhatTheIndexCannotRuleOut(write: String, keys: String) {
+        var words = Words(write)
+        let ranges = Prefetch(words.operation(), on: view).ranges
+        #expect(ranges.map { String(decoding: $0.key, as: UTF8.self) }.joined(separator: " ") == keys)
+    }
+
     @Test func aListWaitsOftenAndAGetOnce() throws {
         let key = try #require(keys(that: false).first)
         #expect(judge("get \(key)") == .few)

@@ -31,13 +31,14 @@ final class KeyValueService: Sendable {
     private let member: MemberThread
     private let status: MemberStatus
     private let publisher: StorePublisher
+    private let prefetcher: Prefetcher
     private let limits: Limits
     private let reads: ReadObservation
     private let releases: PeerReleases
 
     init(
         batchers: RequestBatchers, member: MemberThread, status: MemberStatus, publisher: StorePublisher,
-        large: LargeReads, limits: Limits, reads: ReadObservation, releases: PeerReleases
+        large: LargeReads, prefetchers: JobQueue, limits: Limits, reads: ReadObservation, releases: PeerReleases
     ) {
         self.reads = reads
         self.releases = releases
@@ -46,6 +47,7 @@ final class KeyValueService: Sendable {
         self.status = status
         self.publisher = publisher
         self.large = large
+        prefetcher = Prefetcher(threads: prefetchers, publisher: publisher)
         self.limits = limits
     }
 
@@ -179,15 +181,10 @@ final class KeyValueService: Sendable {
             let request = try PutRequestView(bytes)
             try RequestCheck.check(request)
             call.span?.begin(.put(key: request.key))
-            let answer = request.prevKV ? publisher.latest().storedCount(of: [UInt8](request.key)) : 0
             let cost = RequestCost.put(key: request.key.count, value: request.value.count)
-            guard authority.isEnabled || answer > RequestMemory.smallMessage else {
-                return try propose(.put, request, cost: cost, call)
-            }
+            guard authority.isEnabled || !request.isPlain else { return try propose(.put, request, cost: cost, call) }
             let kept = try PutRequest(decoding: bytes)
-            proposeChecked(.put, kept, cost: cost, call) { _ in
-                answer
-            } checking: { walk throws(EtcdError) in
+            proposeChecked(.put, kept, as: .put(kept), cost: cost, call) { walk throws(EtcdError) in
                 try walk.check(kept)
             }
         }
@@ -198,9 +195,7 @@ final class KeyValueService: Sendable {
         try RequestCheck.check(request)
         call.span?.begin(.deleteRange(request))
         guard authority.isEnabled || request.prevKV else { return try propose(.deleteRange, request, cost: 0, call) }
-        proposeChecked(.deleteRange, request, cost: 0, call) { size in
-            size.of(request)
-        } checking: { walk throws(EtcdError) in
+        proposeChecked(.deleteRange, request, as: .deleteRange(request), cost: 0, call) { walk throws(EtcdError) in
             try walk.check(request)
         }
     }
@@ -219,11 +214,13 @@ final class KeyValueService: Sendable {
             guard let request = UpdateRequestView(bytes) else { return false }
             try RequestCheck.check(request, limit: limits.txnOperations)
             var response: SharedBudget.Claim?
-            if let range = request.otherwise, !range.countOnly, !range.keysOnly {
-                let bytes = publisher.latest().storedCount(of: range.key)
+            if let range = request.otherwise, !range.countOnly {
+                // A request that has to wait, for the disk or for memory, is decoded.
+                let view = publisher.latest()
+                if view.isCold, request.reads(on: view) { return false }
+                let bytes = range.keysOnly ? 0 : view.storedCount(of: range.key)
                 if bytes > RequestMemory.smallMessage {
                     response = large.memory.budget.take(bytes, for: call.connectionNumber)
-                    // A request that has to wait is decoded.
                     if response == nil { return false }
                 }
             }
@@ -331,36 +328,32 @@ final class KeyValueService: Sendable {
 
     private func proposeTxn(_ request: TxnRequest, _ call: UnaryCall) {
         let leases = authority.isEnabled && releases.mayHaveOlderPatches ? request.leases : []
-        proposeChecked(.txn, request, cost: RequestCost.txn(request), call, leases: leases) { size in
-            size.of(request)
-        } checking: { walk throws(EtcdError) in
+        proposeChecked(.txn, request, as: .txn(request), cost: RequestCost.txn(request), call, leases: leases) {
+            walk throws(EtcdError) in
             try walk.check(request)
         }
     }
-
-    /// Bounds the pairs in the response to a write; nil if that takes more steps than it was given.
-    private typealias Measure = @Sendable (inout ResponseSize) -> Int?
 
     /// Proposes the request if `check` accepts its caller and the caller may attach keys to `leases`. Every member
     /// checks again when it applies the request, but older patches of etcd then omit a check. What they would wrongly
     /// allow is refused here.
     private func proposeChecked(
-        _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, cost: Int, _ call: UnaryCall,
-        leases: Set<Int64> = [], measuring measure: @escaping Measure,
+        _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, as write: RequestOp, cost: Int,
+        _ call: UnaryCall, leases: Set<Int64> = [],
         checking check: @escaping @Sendable (Authorisation) throws(EtcdError) -> Void
     ) {
-        guard authority.isEnabled else { return propose(kind, request, cost: cost, call, measuring: measure) }
+        guard authority.isEnabled else { return proposeCached(kind, request, as: write, cost: cost, call) }
         batchers.admit(call) { state, caller throws(EtcdError) in
             try check(.keys(state, caller))
         } _: { [self] in
-            guard !leases.isEmpty else { return propose(kind, request, cost: cost, call, measuring: measure) }
+            guard !leases.isEmpty else { return proposeCached(kind, request, as: write, cost: cost, call) }
             call.answering {
                 let caller = try authority.waitingCaller(of: call) ?? .nobody
                 member.ask(
                     .checkAttaching(leases: leases, caller: caller) { [self] refusal in
                         call.eventLoop.execute { [self] in
                             if let refusal { return call.fail(Status(refusal)) }
-                            propose(kind, request, cost: cost, call, measuring: measure)
+                            proposeCached(kind, request, as: write, cost: cost, call)
                             batcher(call).flush()
                         }
                     })
@@ -368,16 +361,31 @@ final class KeyValueService: Sendable {
         }
     }
 
+    /// Proposes a write once the pairs that it reads are cached.
+    private func proposeCached(
+        _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, as write: RequestOp, cost: Int,
+        _ call: UnaryCall
+    ) {
+        let view = publisher.latest()
+        guard view.isCold, case let prefetch = Prefetch(write, on: view), prefetch.isNeeded(on: view) else {
+            return propose(kind, request, as: write, cost: cost, call)
+        }
+        prefetcher.run(prefetch, for: call) { [self] in
+            propose(kind, request, as: write, cost: cost, call)
+            batcher(call).flush()
+        }
+    }
+
     /// Proposes a write once the memory for its response is granted. So it waits before it is applied, not after.
     private func propose(
-        _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, cost: Int, _ call: UnaryCall,
-        measuring measure: @escaping Measure
+        _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, as write: RequestOp, cost: Int,
+        _ call: UnaryCall
     ) {
         var size = ResponseSize(on: publisher.latest(), pairs: Self.pairsMeasuredOnEventLoop)
-        if let bytes = measure(&size) { return propose(kind, request, cost: cost, call, responseBytes: bytes) }
+        if let bytes = size.of(write) { return propose(kind, request, cost: cost, call, responseBytes: bytes) }
         large.readers.submit { [self] _ in
             var size = ResponseSize(on: publisher.latest())
-            let bytes = measure(&size) ?? .max
+            let bytes = size.of(write) ?? .max
             call.eventLoop.execute { [self] in
                 propose(kind, request, cost: cost, call, responseBytes: bytes)
                 batcher(call).flush()

@@ -20,6 +20,7 @@ struct Services {
         var status: MemberStatus
         var publisher: StorePublisher
         var large: LargeReads
+        var prefetchers: JobQueue
         var hashes: HashStore
         var watch: WatchThread
         var passwords: PasswordPool
@@ -44,7 +45,7 @@ struct Services {
         let requestLimit = needs.configuration.maxRequestBytes
         let keyValues = KeyValueService(
             batchers: needs.batchers, member: needs.member, status: needs.status, publisher: needs.publisher,
-            large: needs.large,
+            large: needs.large, prefetchers: needs.prefetchers,
             limits: .init(requestBytes: requestLimit, txnOperations: needs.configuration.maxTxnOperations),
             reads: needs.observation.reads, releases: needs.releases)
         let leases = LeaseService(

@@ -199,7 +199,7 @@ final class RunningMember: @unchecked Sendable {
         let services = Services(
             Services.Needs(
                 batchers: batchers, member: member, status: status, publisher: publisher,
-                large: large,
+                large: large, prefetchers: pools.prefetchers,
                 hashes: hashes, watch: watch, passwords: pools.passwords, releases: releases, backup: backup,
                 configuration: configuration, logger: logger,
                 observation: observation, audit: audit))

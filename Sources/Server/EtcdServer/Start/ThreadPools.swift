@@ -13,6 +13,7 @@ struct ThreadPools {
     let diskReaders = NIOThreadPool(numberOfThreads: diskReaderThreads)
     /// Fetch previous values and history for watchers, which may take many seconds.
     let watchReaders = JobQueue("etcd-history", threads: readerThreads)
+    let prefetchers = JobQueue("etcd-prefetch", threads: readerThreads)
     let hashers = NIOThreadPool(numberOfThreads: 1)
     let passwords: PasswordPool
 
@@ -25,6 +26,7 @@ struct ThreadPools {
         try? await readers.shutdownGracefully()
         try? await diskReaders.shutdownGracefully()
         await watchReaders.stop()
+        await prefetchers.stop()
         try? await hashers.shutdownGracefully()
         await passwords.shutDown()
     }
