@@ -28,7 +28,8 @@ final class HashObserver {
             recorder.check(isSame, "m\(machine) has another hash in its index than in its file")
             // In chunks, on some members from views that have the compaction.
             let (latest, isOvertaken) = (process.core.applier.store.publisher.latest(), machine % 2 == 1)
-            let chunked = try view.hashes.hashOfFile(at: revision, chunk: 300) { isOvertaken ? latest : view }
+            var chunked = try view.hashes.hashOfFile(at: revision, chunk: 300) { isOvertaken ? latest : view }
+            if process.makes(.hashesAcrossCompaction), chunked == nil { chunked = try? latest.hashByRevision(revision) }
             recorder.check(chunked == found || isOvertaken && chunked == nil, "m\(machine) has another hash in chunks")
             let hash = process.spoilt(found, of: view)
             guard let other = hashes.updateValue(hash, forKey: Span(from: found.compactRevision, to: revision)) else {

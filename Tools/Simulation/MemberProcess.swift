@@ -63,6 +63,7 @@ final class MemberProcess {
     private(set) var brakePeriod: Int64 = 0
     /// By member, an entry that it may have lacked at the last purge that found it connected.
     var nextOfPeers: [UInt64: UInt64] = [:]
+    var catchUp = CatchUpMemory()
     var autopilot = AutopilotMemory()
     /// The calls of clients that are told when this process ends.
     private var openCalls: [UInt64: () -> Void] = [:]
@@ -178,11 +179,13 @@ final class MemberProcess {
         let entry = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id, caller: caller(login)) }
         let sender = MemberLoop.Sender(connection: UInt64(connection))
         admit(kind, bytes: entry.count, connection: sender.connection, reply: reply) { [unowned self] reply in
-            let ticket = nextTicket()
-            calls[ticket] = WaitingCall(id: id, reply: reply)
-            let proposal = MemberLoop.Proposal(
-                id: id, kind: kind, entry: entry, cost: cost, ticket: ticket, sender: sender)
-            send(.loop(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0))))
+            prefetch(kind, request, reply: reply) { [unowned self] reply in
+                let ticket = nextTicket()
+                calls[ticket] = WaitingCall(id: id, reply: reply)
+                let proposal = MemberLoop.Proposal(
+                    id: id, kind: kind, entry: entry, cost: cost, ticket: ticket, sender: sender)
+                send(.loop(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0))))
+            }
         }
         return id
     }
@@ -285,10 +288,11 @@ final class MemberProcess {
             switch event {
             case .loop(let event):
                 if case .proposals(let batch) = event { noteTaken(batch) }
-                loop.take(event)
+                take(event)
             case .perform(let body): body(self)
             }
         }
+        noteCatchUp()
         carryOut(loop.advance())
         guard isAlive else { return }
         carryOut(loop.settle())
@@ -320,6 +324,7 @@ final class MemberProcess {
     func carryOut(_ dispatch: MemberLoop.Dispatch) {
         world.observer.turned(self, dispatch.appends)
         noteHanded(dispatch)
+        judgeCatchUp(dispatch)
         world.progress?.checkContexts(of: dispatch.messages, from: self)
         for message in dispatch.messages { world.send(message, from: machine) }
         for (message, database) in dispatch.snapshots { world.send(message, with: database, from: self) }

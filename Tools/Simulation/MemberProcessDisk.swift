@@ -155,15 +155,20 @@ extension MemberProcess {
                 if makes(.takesAnySnapshot), case .compareSnapshot = order {
                     return send(.loop(.snapshotCompared(.continues)))
                 }
+                if makes(.purgesLate), case .prepareSegment(let log) = order {
+                    try? log.prepareNextSegment()
+                    return judgeEarlyPurge()
+                }
                 var failure: (any Error)?
                 try backendWork.work.carryOut(order) { stage in
-                    // What may be postponed on a bad disk may not be once the power is gone.
-                    if case .postponed(_, let error) = stage, machine.powerIsLost { failure = error }
+                    if case .postponed(_, let error) = stage { failure = error }
                 } tell: { event in
                     note(event)
                     send(.loop(event))
                 }
-                if let failure { throw failure }
+                // What may be postponed on a bad disk may not be once the power is gone.
+                if let failure, machine.powerIsLost { throw failure }
+                if failure == nil, case .prepareSegment = order { judgeEarlyPurge() }
             }
             guard isDone else { return }
             if backendWork.work.defragmentation == nil { backendWork.isStepDue = false }

@@ -62,7 +62,7 @@ extension MemberProcess {
 
     private func standIn(for events: [MemberLoop.Event]) {
         for case .proposals(let batch) in events { noteTaken(batch) }
-        carryOut(loop.standIn(events, at: now))
+        carryOut(loop.standIn(events.map(observed), at: now))
     }
 
     /// Now and then keeps the last of Raft's events for a stand-in within the turn.

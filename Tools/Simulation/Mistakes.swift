@@ -100,6 +100,18 @@ package enum Mistake: String, CaseIterable, Sendable {
     case outwaitsCompaction
     /// Keeps its WAL for a member that is away only while it leads.
     case purgesAsFollower
+    /// Leaves old segments to the next purge although its disk is nearly full.
+    case purgesLate
+    /// Sends a backlog whatever room the follower reports.
+    case ignoresRoom
+    /// Logs a member's proposal before it makes that member's snapshot.
+    case proposesIntoSnapshot
+    /// Lets no entry follow a snapshot.
+    case endsWithSnapshot
+    /// Goes on hashing the file after a compaction has overtaken it.
+    case hashesAcrossCompaction
+    /// Prefetches for a transaction as if it could not fail.
+    case prefetchesOneBranch
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)

@@ -1,6 +1,15 @@
 import EtcdMemberCore
+import EtcdWriteAheadLog
 
 extension MemberProcess {
+    /// On a disk that is nearly full, a new segment leaves nothing for another purge.
+    func judgeEarlyPurge() {
+        guard machine.disk.faults.spaceLimit != nil else { return }
+        let kept = BackendWork.Kept(machine.configuration).segments
+        let left = (try? WriteAheadLog.purge(disk: machine.disk, directory: paths.wal, keeping: kept)) ?? []
+        world.recorder.check(left.isEmpty, "m\(machine.number) keeps \(left.count) old segments on a full disk")
+    }
+
     /// Leader or not, a member keeps the entries that it could send to one that was up to date at a purge and is away since.
     func judgePurge(snapshotIndex: UInt64, needed: BackendWork.NeededLog?) {
         guard core.settings.catchesUpFromWAL else { return }

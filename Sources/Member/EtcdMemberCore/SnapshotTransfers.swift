@@ -56,6 +56,16 @@ extension MemberCore {
         if transfer.repair != nil { raft.probe(member, after: transfer.base) }
     }
 
+    /// Reports the snapshot, and lets an entry follow it: etcd 3.7 takes itself for far behind, and refuses to propose, until it has
+    /// applied one.
+    func finishSnapshot(to member: UInt64, succeeded: Bool) {
+        let transfer = transfers.underWay[member]
+        reportSnapshot(to: member, succeeded: succeeded)
+        if succeeded, isLeader, transfer?.repair == nil, transfer?.message.snapshot?.metadata.index == committedIndex {
+            try? raft.propose([entryWithoutEffect()])
+        }
+    }
+
     /// The snapshot for `member` must not be sent now. It may not need one: Raft knows only what it has acknowledged.
     func withholdSnapshot(from member: UInt64) {
         reportSnapshot(to: member, succeeded: false)

@@ -6,6 +6,10 @@ extension MemberCore {
     /// The first entry that a follower can be sent.
     package var firstAvailableIndex: UInt64 { archive?.firstIndex ?? log.firstIndex }
 
+    package func isFedFromWAL(_ member: UInt64) -> Bool { archive?.isFed(member) == true }
+
+    package var keepsLogForSnapshot: Bool { transfers.neededFrom < .max }
+
     /// The entries up to `index` are about to be dropped from memory.
     func archiveEntries(through index: UInt64) {
         guard let archive, let term = try? log.term(of: log.firstIndex - 1),

@@ -29,9 +29,9 @@ extension MemberLoop {
 
 extension MemberCore {
     /// Whether `member` may get a snapshot that is yet to be made.
-    fileprivate func maySendSnapshot(to member: UInt64) -> Bool {
+    package func maySendSnapshot(to member: UInt64) -> Bool {
         guard isLeader, let next = raft.nextIndex(of: member) else { return false }
         if let transfer = transfers.underWay[member] { return transfer.stage == .waiting }
-        return next < log.firstIndex && archive?.isFed(member) != true
+        return next < log.firstIndex && !isFedFromWAL(member)
     }
 }

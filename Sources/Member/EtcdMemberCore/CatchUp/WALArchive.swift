@@ -113,9 +113,9 @@ final class WALArchive: LogArchive {
         }
     }
 
-    /// The reads to begin now, each to be reported to ``finish(_:for:_:)``. Members for which `isFed` is false are forgotten.
-    func nextReads(isFed: (UInt64) -> Bool) -> [(member: UInt64, read: LogRead)] {
-        feeds = feeds.filter { isFed($0.key) }
+    /// The reads to begin now, each to be reported to ``finish(_:for:_:)``. A member is forgotten unless it still `lags`.
+    func nextReads(lags: (UInt64) -> Bool) -> [(member: UInt64, read: LogRead)] {
+        feeds = feeds.filter { lags($0.key) }
         return feeds.sorted { $0.key < $1.key }.compactMap { member, feed in
             guard feed.isWanted, feed.isSafe, feed.undigested.reduce(0, { $0 + $1.bytes }) < window,
                 let span = span(with: feed.next),

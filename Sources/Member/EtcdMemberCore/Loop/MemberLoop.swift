@@ -24,82 +24,6 @@ import EtcdRepair
 ///
 /// and sleeps until the next event or ``deadline``. The server's threads own a loop, and so does the simulator.
 package final class MemberLoop {
-    /// What has happened since the last turn.
-    package enum Event: Sendable {
-        case proposals(Proposals)
-        case reads(Reads)
-        /// It is large, and every event would be as large without a box.
-        indirect case request(MemberRequest)
-        /// Clients renew leases.
-        case renewals([Renewal])
-        /// The errand with `ticket` is done, with ``Errand/Outcome/leases(_:)``.
-        case leasesAnswered(ticket: UInt64, [LeaseAnswer]?)
-        /// The log has these on disk, in order.
-        case appended([Message])
-        /// The commit is done, and its snapshot's file is on disk.
-        case committed(CommitJob, Snapshot?)
-        /// The state machine from a leader's snapshot is open.
-        case restored(RestoredState)
-        /// The log has a record of this snapshot.
-        case snapshotSaved(Snapshot)
-        case defragmented(Defragmentation, DefragmentationOutcome)
-        /// The database's file is open, but gone from its directory. A defragmentation writes it back.
-        case databaseRemoved
-        /// Messages of one other member.
-        case messages([Message])
-        /// A message to this member was lost.
-        case unreachable(UInt64)
-        /// The process of this member has exited.
-        case gone(UInt64)
-        /// This member has opened its stream for appends.
-        case connected(UInt64)
-        case snapshotReported(to: UInt64, succeeded: Bool)
-        /// The versions of the servers asked about by ``Orders/asksVersions``; nil for a member that did not answer.
-        case versions([ClusterVersion?])
-        /// Another member says that this one was removed from the cluster.
-        case removedByPeers
-        /// An operator has decided a dispute.
-        case decided(Decision)
-        case snapshotCompared(SnapshotIntake.Finding)
-    }
-
-    /// The loop's intervals and step sizes, which the simulator makes smaller than a server's.
-    package struct Pace {
-        package var purge: Int64?
-        /// How often an automatic compaction by revisions is considered, in milliseconds.
-        package var autoCompactionCheck = AutoCompactor.revisionInterval
-        /// The changes one step of a compaction drops.
-        package var compactionStep: Int?
-        /// The bytes and records one step of a defragmentation copies.
-        package var defragmentationPiece = Defragmentation.usualPiece
-        /// The bytes that the backend may have to commit before requests for the log wait for it. A quarter of
-        /// them makes a commit due, which is enough for its syncs to count for little.
-        package var uncommittedBytes = 32 << 20
-        /// After so many milliseconds at that limit the backend's disk counts as slow, and needs larger commits to keep up.
-        package var longestHold: Int64 = 1_000
-        /// The limit then, and that of the bytes on their way through the log: what a usual disk writes in a few seconds.
-        var maximumUncommittedBytes: Int { 8 * uncommittedBytes }
-        /// The bytes that may always be on their way through the log: two of Raft's messages, so that one follows the other.
-        package var minimumWindow = 1 << 20
-        /// How many requests may wait for the log. etcd would need tens of gigabytes for as many.
-        package var maximumWaiting = 1_000_000
-        /// After this many batches in close succession, the only voter writes a commit index with the next entries.
-        package var steadyBatches = CommitDeferral.steadyStream.batches
-        /// The pause between two comparisons of hashes, in milliseconds.
-        package var comparisonPause = Integrity.usualPause
-        /// How long a request that was with the last leader may at least still take once the next one commits, in milliseconds. A leader that
-        /// steps down forwards what reaches it late, and that usually succeeds.
-        package var failoverGrace: Int64 = 500
-        /// A call about a lease with no more keys than this costs little more than its decoding, and never waits for its turn.
-        package var shortWalk = 64
-        package var autopilot = AutopilotPace()
-        /// Whether the loop acts on its own. Tests of single steps tick, campaign and set the cluster's version
-        /// themselves.
-        package var actsUnasked = true
-
-        package init() {}
-    }
-
     package let core: MemberCore
     package var pace: Pace
     /// Requests for the log that wait outside this loop; they count against the limit on waiting requests.
@@ -234,15 +158,7 @@ package final class MemberLoop {
         case .gone(let peer): if core.processEnded(of: peer, now: now) { note(.leaderEnded(peer)) }
         // It may be another process, with another log. Raft probes it then, and a probe tells the leader's history.
         case .connected(let peer): core.reportUnreachable(peer)
-        case .snapshotReported(let peer, let succeeded):
-            let transfer = core.transfers.underWay[peer]
-            core.reportSnapshot(to: peer, succeeded: succeeded)
-            // etcd 3.7 takes itself for far behind, and refuses to propose, until it has applied an entry after its snapshot.
-            if succeeded, core.isLeader, transfer?.repair == nil,
-                transfer?.message.snapshot?.metadata.index == core.committedIndex
-            {
-                try? core.raft.propose([core.entryWithoutEffect()])
-            }
+        case .snapshotReported(let peer, let succeeded): core.finishSnapshot(to: peer, succeeded: succeeded)
         case .versions(let servers): versions.take(servers, core, now: now)
         case .removedByPeers: perform(.membership(.removed))
         case .decided(let decision): follow(decision)
@@ -273,7 +189,7 @@ package final class MemberLoop {
 
     // MARK: A turn
 
-    func receive(_ message: Message) {
+    package func receive(_ message: Message) {
         if !takeForProposals(message), core.snapshotIntake.passes(message) { core.step(message) }
     }
 

@@ -1,0 +1,42 @@
+import EtcdAutopilot
+import EtcdBackend
+import EtcdRepair
+
+extension MemberLoop {
+    /// The loop's intervals and step sizes, which the simulator makes smaller than a server's.
+    package struct Pace {
+        package var purge: Int64?
+        /// How often an automatic compaction by revisions is considered, in milliseconds.
+        package var autoCompactionCheck = AutoCompactor.revisionInterval
+        /// The changes one step of a compaction drops.
+        package var compactionStep: Int?
+        /// The bytes and records one step of a defragmentation copies.
+        package var defragmentationPiece = Defragmentation.usualPiece
+        /// The bytes that the backend may have to commit before requests for the log wait for it. A quarter of
+        /// them makes a commit due, which is enough for its syncs to count for little.
+        package var uncommittedBytes = 32 << 20
+        /// After so many milliseconds at that limit the backend's disk counts as slow, and needs larger commits to keep up.
+        package var longestHold: Int64 = 1_000
+        /// The limit then, and that of the bytes on their way through the log: what a usual disk writes in a few seconds.
+        var maximumUncommittedBytes: Int { 8 * uncommittedBytes }
+        /// The bytes that may always be on their way through the log: two of Raft's messages, so that one follows the other.
+        package var minimumWindow = 1 << 20
+        /// How many requests may wait for the log. etcd would need tens of gigabytes for as many.
+        package var maximumWaiting = 1_000_000
+        /// After this many batches in close succession, the only voter writes a commit index with the next entries.
+        package var steadyBatches = CommitDeferral.steadyStream.batches
+        /// The pause between two comparisons of hashes, in milliseconds.
+        package var comparisonPause = Integrity.usualPause
+        /// How long a request that was with the last leader may at least still take once the next one commits, in milliseconds. A leader that
+        /// steps down forwards what reaches it late, and that usually succeeds.
+        package var failoverGrace: Int64 = 500
+        /// A call about a lease with no more keys than this costs little more than its decoding, and never waits for its turn.
+        package var shortWalk = 64
+        package var autopilot = AutopilotPace()
+        /// Whether the loop acts on its own. Tests of single steps tick, campaign and set the cluster's version
+        /// themselves.
+        package var actsUnasked = true
+
+        package init() {}
+    }
+}
