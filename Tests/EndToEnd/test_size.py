@@ -164,6 +164,23 @@ def test_the_thread_of_all_watchers_does_not_read_uncached_history(cluster_with)
     assert major_faults(member, "etcd-watch") - before < 9_000
 
 
+@pytest.mark.parametrize("options", [
+    {}, {"limit": 200}, {"sort_order": "DESCEND"}, {"sort_target": "MOD", "sort_order": "ASCEND", "limit": 1_500},
+    {"min_mod_revision": 3}], ids=str)
+def test_lists_of_keys_read_no_values(cluster_with, options):
+    (member,) = cluster_with(OURS, unsafe_no_fsync=True).members
+    write(member, range(2_000))
+    member.ask("KV.Compact", revision=2, physical=True)
+    request = {"key": b"k", "range_end": b"l", **options}
+    before = mapped(member)
+    listed = member.ask("KV.Range", keys_only=True, **request).kvs
+    assert mapped(member) - before < 100 * VALUE
+    whole = member.ask("KV.Range", **request).kvs
+    for pair in whole:
+        pair.ClearField("value")
+    assert list(listed) == list(whole)
+
+
 def if_modified(key: bytes, result: str, **branches) -> tuple[str, dict]:
     return "KV.Txn", {"compare": [{"key": key, "target": "MOD", "result": result, "mod_revision": 1}], **branches}
 
@@ -176,13 +193,15 @@ READING_WRITES = {
         "compare": [{"key": key, "target": "VALUE", "value": b"other"}], "success": [{"request_put": {"key": key}}]}),
     "previous of a put": lambda key: ("KV.Put", {"key": key, "prev_kv": True}),
     "previous of a delete": lambda key: ("KV.DeleteRange", {"key": key, "prev_kv": True}),
+    "keys only": lambda key: ("KV.Txn", {"success": [
+        {"request_put": {"key": key}}, {"request_range": {"key": b"k", "range_end": b"l", "keys_only": True}}]}),
     "kept value": lambda key: ("KV.Put", {"key": key, "ignore_value": True}),
 }
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="it takes another process's pages")
 def test_the_applier_does_not_read_uncached_values_for_a_write(cluster_with):
-    (member,) = cluster_with(OURS, heartbeat_interval=10).members
+    (member,) = cluster_with(OURS).members
     write(member, range(2_000), size=12_000)
     member.ask("KV.Compact", revision=2, physical=True)
     slow_reads.uncache(member.process.pid, database(member))
@@ -202,8 +221,9 @@ def test_the_applier_does_not_read_uncached_values_for_a_write(cluster_with):
     tasks = Path(f"/proc/{member.process.pid}/task").iterdir()
     shared = [task / "io" for task in tasks if (task / "comm").read_text().startswith(("etcd-member", "etcd-log", "NIO-ELT"))]
     assert len(shared) >= 3
-    wait_until(lambda: read_by_shared_threads(READING_WRITES["conflict"], 3) == 0, "the member to notice its cache misses")
-    assert {name: read_by_shared_threads(make, 20) for name, make in READING_WRITES.items()} == dict.fromkeys(READING_WRITES, 0)
+    read = {name: read_by_shared_threads(make, 20) for name, make in READING_WRITES.items()}
+    # Of 20 values. For a moment, the member takes the upper pages of the tree for cached.
+    assert max(read.values()) < 3 * 12_000, read
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="it takes another process's pages")

@@ -8,17 +8,24 @@ extension MemberProcess {
         _ propose: @escaping (_ reply: @escaping (Reply) -> Void) -> Void
     ) {
         let view = core.applier.store.publisher.latest()
-        guard view.isCold, let write = operation(kind, request) else { return propose(reply) }
-        let (prefetch, revision) = (Prefetch(write, on: view), view.currentRevision)
+        guard let write = operation(kind, request) else { return propose(reply) }
+        let (prefetch, revision) = (Prefetch(write), view.currentRevision)
+        var (rest, foreseen) = (prefetch, Set<[UInt8]>())
+        while let pairs = rest.nextBatch(on: view) { foreseen.formUnion(pairs.map(\.key)) }
         let judged = { [unowned self] (outcome: Reply) in
-            if kind == .txn, case .success(let response) = outcome { judge(prefetch, at: revision, response) }
+            if kind == .txn, case .success(let response) = outcome { judge(foreseen, at: revision, response) }
             reply(outcome)
         }
         guard prefetch.isNeeded(on: view) else { return propose(judged) }
+        read(prefetch) { propose(judged) }
+    }
+
+    private func read(_ prefetch: Prefetch, then: @escaping () -> Void) {
         later(random.delay(around: 200)) { [self] in
-            prefetch.read(from: core.applier.store.publisher.latest())
+            var rest = prefetch
+            if rest.readBatch(from: core.applier.store.publisher.latest()) { return read(rest, then: then) }
             world.recorder.note(.prefetched, machine.number)
-            propose(judged)
+            then()
         }
     }
 
@@ -37,16 +44,13 @@ extension MemberProcess {
     }
 
     /// If the store has not changed since, a transaction returns only pairs that were foreseen.
-    private func judge(_ prefetch: Prefetch, at revision: Int64, _ bytes: [UInt8]) {
-        guard let response = try? Etcdserverpb_TxnResponse(serializedBytes: bytes), response.header.revision == revision
+    private func judge(_ foreseen: Set<[UInt8]>, at revision: Int64, _ bytes: [UInt8]) {
+        guard let response = try? Etcdserverpb_TxnResponse(serializedBytes: bytes),
+            response.header.revision == revision, !machine.isInjured
         else { return }
-        for key in response.responses.flatMap(\.responseRange.kvs).map({ [UInt8]($0.key) }) {
-            let isForeseen = prefetch.ranges.contains {
-                $0.key == key
-                    || $0.key.lexicographicallyPrecedes(key)
-                        && ($0.rangeEnd == [0] || key.lexicographicallyPrecedes($0.rangeEnd))
-            }
-            world.recorder.check(isForeseen, "m\(machine.number) has left the read of a pair to its applier")
+        for pair in response.responses.flatMap(\.responseRange.kvs) where !pair.value.isEmpty {
+            world.recorder.check(
+                foreseen.contains([UInt8](pair.key)), "m\(machine.number) has left the read of a pair to its applier")
         }
     }
 }

@@ -7,7 +7,8 @@ import EtcdWireFormat
 /// so that little of a large range is in memory at a time and each pair is read once.
 ///
 /// For a range in key order it holds the next key, and 8 bytes for each leased pair when values are not wanted. For a
-/// sorted or filtered range it holds 48 bytes for each pair. Used by one thread at a time.
+/// sorted or filtered range it holds 48 bytes for each pair, and its key when values are not wanted.
+/// Used by one thread at a time.
 package final class ChunkedRange: @unchecked Sendable {
     /// How many pairs one step looks at: a few milliseconds of work at most, so that other calls get their turn.
     static let pairsPerStep = 8_192
@@ -35,6 +36,8 @@ package final class ChunkedRange: @unchecked Sendable {
     private var leases: [Int64] = []
     private var nextLease = 0
     private var candidates: [Candidate]?
+    /// Their fields of the response if values are omitted, since the index finds no key by its revision.
+    private var fields = WireWriter()
     private var nextCandidate = 0
     private var isSorted = false
     /// Where the last pair that was read by its revision was found.
@@ -47,7 +50,7 @@ package final class ChunkedRange: @unchecked Sendable {
         var version: Int64
         /// The size of the pair as a field of the response.
         var size: Int
-        /// The value's first bytes, when pairs are sorted by value.
+        /// The value's first bytes, when pairs are sorted by value. If values are omitted, the offset in ``fields``.
         var prefix: UInt64
     }
 
@@ -86,6 +89,7 @@ package final class ChunkedRange: @unchecked Sendable {
     /// Bytes of memory that are held between the calls.
     package var heldBytes: Int {
         (candidates?.count ?? 0) * MemoryLayout<Candidate>.stride + leases.count * MemoryLayout<Int64>.stride
+            + fields.bytes.count
     }
 
     /// How many pairs are not written yet, once ``prepare()`` has returned true.
@@ -104,9 +108,9 @@ package final class ChunkedRange: @unchecked Sendable {
         return true
     }
 
-    /// The most that ``heldBytes`` can become.
+    /// The most that ``heldBytes`` can become, if later keys are as long as those so far.
     package var mostHeldBytes: Int {
-        let sorted = candidates == nil ? 0 : MemoryLayout<Candidate>.stride
+        let sorted = candidates.map { MemoryLayout<Candidate>.stride + fields.bytes.count / max(1, $0.count) } ?? 0
         return heldBytes + unseen * max(sorted, request.keysOnly ? MemoryLayout<Int64>.stride : 0)
     }
 
@@ -142,14 +146,20 @@ package final class ChunkedRange: @unchecked Sendable {
     private func candidate(_ key: RawKey) throws(EtcdError) -> Candidate {
         let revision = Revision(main: key.modRevision, sub: key.subRevision)
         var prefix: UInt64 = 0
-        if request.sortTarget == .value {
+        if request.omitsValues {
+            prefix = UInt64(fields.bytes.count)
+            let pair = Self.withoutValue(key, lease: key.hasLease ? try lease(of: key) : 0)
+            fields.delimiter(2, length: pair.encodedSizeWithoutValue)
+            pair.encodeWithoutValue(into: &fields)
+        } else if request.sortTarget == .value {
             try withKeyValue(revision, near: &place) { stored in
                 guard let value = try? KeyValueView(stored).value else { return }
                 for index in 0..<8 { prefix = prefix << 8 | (index < value.count ? UInt64(value[index]) : 0) }
             }
         }
         return Candidate(
-            revision: revision, createRevision: key.createRevision, version: key.version, size: try size(key),
+            revision: revision, createRevision: key.createRevision, version: key.version,
+            size: request.omitsValues ? fields.bytes.count - Int(prefix) : try size(key),
             prefix: prefix)
     }
 
@@ -168,9 +178,10 @@ package final class ChunkedRange: @unchecked Sendable {
     }
 
     private func visitUnwritten(while fits: (_ size: Int, _ isCached: Bool) -> Bool) {
+        guard !request.omitsValues else { return }
         if let candidates {
             _ = candidates[nextCandidate...].allSatisfy { fits($0.size, view.isCached($0.revision)) }
-        } else if !request.keysOnly, unwritten > 0 {
+        } else if unwritten > 0 {
             var left = unwritten
             try? visitKeys(from: writtenTo) { key throws(EtcdError) in
                 left -= 1
@@ -191,7 +202,11 @@ package final class ChunkedRange: @unchecked Sendable {
                 let candidate = candidates[nextCandidate]
                 guard chunk.bytes.isEmpty || chunk.bytes.count + candidate.size <= limit else { return true }
                 nextCandidate += 1
-                try withKeyValue(candidate.revision, near: &place) { append($0, to: &chunk) }
+                if request.omitsValues {
+                    copyField(of: candidate, to: &chunk)
+                } else {
+                    try withKeyValue(candidate.revision, near: &place) { append($0, to: &chunk) }
+                }
             }
             return false
         }
@@ -241,6 +256,10 @@ package final class ChunkedRange: @unchecked Sendable {
     }
 
     // MARK: Pairs
+
+    private func copyField(of candidate: Candidate, to writer: inout WireWriter) {
+        writer.bytes += fields.bytes[Int(candidate.prefix)...].prefix(candidate.size)
+    }
 
     private func append(_ stored: UnsafeRawBufferPointer, to chunk: inout WireWriter) {
         if request.keysOnly, let pair = try? KeyValueView(stored) {
@@ -319,6 +338,14 @@ package final class ChunkedRange: @unchecked Sendable {
         more = wanted < found.count
         // A copy, since removing the others would not free their memory.
         if more { found = Array(found[..<wanted]) }
+        if more, request.omitsValues {
+            var kept = WireWriter()
+            for place in found.indices {
+                copyField(of: found[place], to: &kept)
+                found[place].prefix = UInt64(kept.bytes.count - found[place].size)
+            }
+            fields = kept
+        }
         length = found.reduce(0) { $0 + $1.size }
         candidates = found
     }

@@ -37,7 +37,7 @@ package enum DiskReads: Sendable {
             let isLimited = request.limit > 0 && !request.needsWholeRange
             add(
                 request.key, request.rangeEnd, at: request.revision,
-                limit: isLimited ? Int(clamping: request.limit) : .max)
+                limit: isLimited ? Int(clamping: request.limit) : .max, omitsValues: request.omitsValues)
         }
 
         mutating func add(_ request: TxnRequest) {
@@ -48,14 +48,16 @@ package enum DiskReads: Sendable {
             }
         }
 
-        private mutating func add(_ key: [UInt8], _ end: [UInt8], at revision: Int64 = 0, limit: Int = .max) {
+        private mutating func add(
+            _ key: [UInt8], _ end: [UInt8], at revision: Int64 = 0, limit: Int = .max, omitsValues: Bool = false
+        ) {
             let (view, most) = (view, min(limit, unasked))
             guard most > 0, missing <= DiskReads.fewPages else { return }
             var (missing, left) = (missing, most)
-            _ = view.isCached(key: key, end: end, revision: revision, limit: most) {
+            _ = view.isCached(key: key, end: end, revision: revision, limit: most, omitsValues: omitsValues) {
                 // A range that the store refuses reads nothing.
                 try? view.scanKeys(from: key, to: end.isEmpty ? key + [0] : end, revision: revision) { pair in
-                    if !view.isCached(pair) { missing += 1 }
+                    if pair.hasLease || !omitsValues, !view.isCached(pair) { missing += 1 }
                     left -= 1
                     return left > 0 && missing <= DiskReads.fewPages
                 }

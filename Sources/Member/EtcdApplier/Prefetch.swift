@@ -1,47 +1,161 @@
 import EtcdAPI
 import EtcdMVCC
 
-/// The pairs that a write will read, so that they are cached before it is proposed. In the log, all later entries would wait for the
-/// disk with it. This is a hint: the store may change in between.
+/// Foresees the pairs that a write will read, so that they are cached before it is proposed. In the log, all later entries would wait
+/// for the disk with it. This is a hint: the store may change in between.
+///
+/// It goes batch by batch, each on the newest view, since an old one would keep the pages that a compaction frees.
 package struct Prefetch: Sendable {
-    package private(set) var ranges: [RangeRequest] = []
+    package struct Pair: Sendable {
+        package var key: [UInt8]
+        var revision: Int64
+        var bytes: Int
+        var isCached: Bool
+    }
 
-    package init(_ write: RequestOp, on view: StoreView) { add(write, view) }
+    private enum Step {
+        case run(RequestOp)
+        /// What is left of a range.
+        case read(RangeRequest, limit: Int)
+        /// With the comparisons that are left.
+        case decide(TxnRequest)
+        /// The first of them needs these pairs, and those from `rest` on.
+        case compare(TxnRequest, [Pair], rest: [UInt8]?)
+        case written(key: [UInt8], end: [UInt8])
+    }
 
-    private mutating func add(_ operation: RequestOp, _ view: StoreView) {
-        switch operation {
-        case .range(let range) where !range.countOnly: ranges.append(range)
-        case .put(let put) where put.prevKV || put.keepsPart: ranges.append(RangeRequest(key: put.key))
-        case .deleteRange(let deletion) where deletion.prevKV:
-            ranges.append(RangeRequest(key: deletion.key, rangeEnd: deletion.rangeEnd))
-        case .txn(let txn):
-            var (maySucceed, mayFail) = (true, false)
-            for comparison in txn.compare where maySucceed {
-                let holds = comparison.holds(byIndexOf: view)
-                if holds == nil { ranges.append(RangeRequest(key: comparison.key, rangeEnd: comparison.rangeEnd)) }
-                (maySucceed, mayFail) = (holds != false, mayFail || holds != true)
+    /// As many reads as a list overlaps, or a few of the disk's requests.
+    private static let batch = (pairs: 16, bytes: 256 << 10)
+    /// What an event loop looks at: a fraction of a millisecond.
+    private static let judged = (batches: 16, bytes: 2 << 20)
+
+    /// The next one last.
+    private var steps: [Step]
+    /// Later operations do not find these ranges in the file.
+    private var written: [(key: [UInt8], end: [UInt8])] = []
+
+    package init(_ write: RequestOp) { steps = [.run(write)] }
+
+    /// Does not wait for the disk.
+    package func isNeeded(on view: StoreView) -> Bool { misses(on: view) ?? view.isCold }
+
+    /// Nil if the first batches do not tell.
+    private func misses(on view: StoreView) -> Bool? {
+        var (rest, left) = (self, Self.judged)
+        while let pairs = rest.nextBatch(on: view) {
+            guard pairs.allSatisfy(\.isCached) else { return true }
+            left = (left.batches - 1, pairs.reduce(left.bytes) { $0 - $1.bytes })
+            if left.batches < 0 || left.bytes < 0 { return nil }
+        }
+        return false
+    }
+
+    /// Waits for the next batch that is not cached, if one is near. Returns whether more may follow.
+    package mutating func readBatch(from view: StoreView) -> Bool {
+        for _ in 0..<ChunkedRange.pairsPerStep / Self.batch.pairs {
+            guard let missing = nextBatch(on: view)?.filter({ !$0.isCached }) else { return false }
+            guard !missing.isEmpty else { continue }
+            view.cache(missing.map { ($0.key, $0.revision) })
+            return misses(on: view) ?? true
+        }
+        return true
+    }
+
+    /// Reads no values but those of the batch before. Nil at the end.
+    package mutating func nextBatch(on view: StoreView) -> [Pair]? {
+        while let step = steps.popLast() {
+            switch step {
+            case .run(let operation): plan(operation)
+            case .written(let key, let end): written.append((key, end))
+            case .read(var range, var limit):
+                let (pairs, rest) = Self.batch(of: range, &limit, without: range.revision > 0 ? [] : written, view)
+                if let rest {
+                    range.key = rest
+                    steps.append(.read(range, limit: limit))
+                }
+                return pairs
+            case .decide(let txn):
+                guard let comparison = txn.compare.first else {
+                    steps += txn.success.reversed().map(Step.run)
+                    continue
+                }
+                if let holds = comparison.holds(byIndexOf: view) {
+                    follow(txn, holds)
+                    continue
+                }
+                var limit = Int.max
+                let range = RangeRequest(key: comparison.key, rangeEnd: comparison.rangeEnd)
+                let (pairs, rest) = Self.batch(of: range, &limit, without: [], view)
+                steps.append(.compare(txn, pairs, rest: rest))
+                return pairs
+            case .compare(var txn, let pairs, let rest):
+                var part = txn.compare[0]
+                if let last = pairs.last, !part.rangeEnd.isEmpty { part.rangeEnd = last.key + [0] }
+                let holds = TxnExecution(TxnRequest(compare: [part]), on: view).branches == [true]
+                if holds, let rest {
+                    txn.compare[0].key = rest
+                    steps.append(.decide(txn))
+                } else {
+                    follow(txn, holds)
+                }
             }
-            for operation in txn.success where maySucceed { add(operation, view) }
-            for operation in txn.failure where mayFail { add(operation, view) }
-        case .none, .range, .put, .deleteRange: break
+        }
+        return nil
+    }
+
+    private mutating func plan(_ operation: RequestOp) {
+        switch operation {
+        case .range(let range) where !range.countOnly:
+            steps.append(.read(range, limit: range.readLimit > 0 ? range.readLimit : .max))
+        case .put(let put): plan(writing: put.key, [], reads: put.prevKV || put.keepsPart)
+        case .deleteRange(let deletion): plan(writing: deletion.key, deletion.rangeEnd, reads: deletion.prevKV)
+        case .txn(let txn): steps.append(.decide(txn))
+        case .none, .range: break
         }
     }
 
-    package func isNeeded(on view: StoreView) -> Bool {
-        DiskReads(TxnRequest(success: ranges.map { .range($0) }), on: view) != .zero
+    private mutating func plan(writing key: [UInt8], _ end: [UInt8], reads: Bool) {
+        if !steps.isEmpty { steps.append(.written(key: key, end: end)) }
+        if reads { steps.append(.read(RangeRequest(key: key, rangeEnd: end), limit: .max)) }
     }
 
-    /// Waits for the disk. Only the first pairs are read, which bounds how long the view keeps freed pages.
-    package func read(from view: StoreView) {
-        var left = DiskReads.pairsAsked
-        for range in ranges where left > 0 {
-            let limit = range.limit > 0 && !range.needsWholeRange ? min(left, Int(clamping: range.limit)) : left
-            left -= view.cache(key: range.key, end: range.end, revision: range.revision, limit: limit)
+    /// Goes on after the first comparison.
+    private mutating func follow(_ txn: consuming TxnRequest, _ holds: Bool) {
+        guard holds else { return steps += txn.failure.reversed().map(Step.run) }
+        txn.compare.removeFirst()
+        steps.append(.decide(txn))
+    }
+
+    private static func batch(
+        of range: RangeRequest, _ limit: inout Int, without written: [(key: [UInt8], end: [UInt8])], _ view: StoreView
+    ) -> (pairs: [Pair], rest: [UInt8]?) {
+        var (pairs, rest, left) = ([Pair](), [UInt8]?.none, batch)
+        let revision = range.revision > 0 ? range.revision : view.currentRevision
+        // A range that the store refuses reads nothing.
+        try? view.scanKeys(from: range.key, to: range.end ?? range.key + [0], revision: revision) { pair in
+            let key = [UInt8](pair.key)
+            guard left.pairs > 0, left.bytes > 0 else {
+                rest = key
+                return false
+            }
+            left.pairs -= 1
+            if written.contains(where: { ResponseSize.range($0.key, $0.end, contains: key) }) { return true }
+            if pair.hasLease || !range.omitsValues {
+                pairs.append(
+                    Pair(key: key, revision: revision, bytes: pair.encodedCount, isCached: view.isCached(pair)))
+                left.bytes -= pair.encodedCount
+            }
+            limit -= 1
+            return limit > 0
         }
+        return (pairs, rest)
     }
 }
 
 extension UpdateRequestView {
-    /// Whether it would fail on `view`, and read a pair instead.
-    package func reads(on view: StoreView) -> Bool { otherwise != nil && compare.holds(byIndexOf: view) != true }
+    /// Whether it would fail on `view`, and read an uncached pair instead.
+    package func needsPrefetch(on view: StoreView) -> Bool {
+        guard let otherwise, compare.holds(byIndexOf: view) != true else { return false }
+        return Prefetch(.range(otherwise)).isNeeded(on: view)
+    }
 }

@@ -55,16 +55,14 @@ package enum RangeQuery {
         let limit = max(0, Int(clamping: request.limit))
         var fits = true
         var expected = request.end == nil || request.keysOnly ? nil : min(limit > 0 ? limit : .max, reserved.pairs)
-        let result = try source.range(
-            key: request.key, end: request.end, revision: request.revision, limit: limit, countOnly: request.countOnly
-        ) { pair in
+        let count = try source.read(request) { pair in
             if let pairs = expected.take() { reply.reserve(min(pairs * pair.encoded.count * 9 / 8, reserved.bytes)) }
             if reply.writer.bytes.count <= most { reply.append(pair, keysOnly: request.keysOnly) } else { fits = false }
         }
         guard fits else { return nil }
         // The count covers the whole range, whatever the limit. A response that has only the count never reports more.
-        let more = limit > 0 && !request.countOnly && result.count > limit
-        let bytes = reply.finish(more: more, count: Int64(result.count)).bytes
+        let more = limit > 0 && !request.countOnly && count > limit
+        let bytes = reply.finish(more: more, count: Int64(count)).bytes
         // The memory of unread responses is counted by their lengths.
         return bytes.capacity <= 3 * max(bytes.count, usualReplyBytes) ? bytes : bytes.withUnsafeBytes { [UInt8]($0) }
     }
@@ -83,14 +81,7 @@ package enum RangeQuery {
         var fits = true
         var copy: [UInt8] = []
         var candidates: [Candidate] = []
-        // When a request names a sort target but no order, etcd applies the limit first and sorts only the pairs within
-        // it.
-        let limit = request.sortsAll ? 0 : max(0, Int(clamping: request.limit))
-        let result = try source.range(
-            key: request.key, end: request.end, revision: request.revision,
-            limit: limit == 0 || limit == .max ? limit : limit + 1,
-            countOnly: request.countOnly
-        ) { pair in
+        let count = try source.read(request) { pair in
             guard request.admits(modRevision: pair.modRevision, createRevision: pair.createRevision) else { return }
             if copy.count > most { fits = false }
             guard fits else { return }
@@ -116,7 +107,7 @@ package enum RangeQuery {
                     reply.append(stored: bytes)
                 }
             }
-            return reply.finish(more: wanted < candidates.count, count: Int64(result.count)).bytes
+            return reply.finish(more: wanted < candidates.count, count: Int64(count)).bytes
         }
     }
 
@@ -170,6 +161,16 @@ extension RangeRequest {
         return ordered || minModRevision != 0 || maxModRevision != 0 || minCreateRevision != 0
             || maxCreateRevision != 0
     }
+
+    /// How many pairs are read, 0 for all. With a sort target but no order, etcd applies the limit first and sorts only the pairs
+    /// within it; one more shows that there are more.
+    var readLimit: Int {
+        let limit = sortsAll ? 0 : max(0, Int(clamping: limit))
+        return needsWholeRange && limit > 0 && limit < .max ? limit + 1 : limit
+    }
+
+    /// Whether the index has all that is needed of a pair without a lease.
+    var omitsValues: Bool { keysOnly && sortTarget != .value }
 
     func admits(modRevision: Int64, createRevision: Int64) -> Bool {
         (maxModRevision == 0 || modRevision <= maxModRevision)

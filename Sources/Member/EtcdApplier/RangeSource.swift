@@ -1,3 +1,4 @@
+import EtcdAPI
 import EtcdMVCC
 
 /// What a range can be read from: a view of the store at one revision, or a write transaction that is in progress.
@@ -10,6 +11,10 @@ protocol RangeSource {
         from key: [UInt8], to end: [UInt8], revision: Int64, visit: (RawKeyValue) -> Bool
     ) throws(StoreError)
 
+    func keys(
+        key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, visit: (RawKeyValue) -> Void
+    ) throws(StoreError) -> Int
+
     /// From the index alone.
     func revisions(of key: [UInt8]) -> KeyRevisions
 
@@ -17,6 +22,20 @@ protocol RangeSource {
     var visibleRevision: Int64 { get }
     /// The revision up to which history is gone, or -1.
     var compactedRevision: Int64 { get }
+}
+
+extension RangeSource {
+    /// Visits the pairs that the response is made of, and returns how many the whole range has.
+    @inline(__always)
+    func read(_ request: RangeRequest, visit: (RawKeyValue) -> Void) throws(StoreError) -> Int {
+        let (key, end, revision, limit) = (request.key, request.end, request.revision, request.readLimit)
+        if request.omitsValues && !request.countOnly {
+            return try keys(key: key, end: end, revision: revision, limit: limit, visit: visit)
+        }
+        return try range(
+            key: key, end: end, revision: revision, limit: limit, countOnly: request.countOnly, visit: visit
+        ).count
+    }
 }
 
 extension StoreView: RangeSource {
@@ -40,6 +59,17 @@ struct ApplyingStore: RangeSource {
         do throws(StoreError) {
             return try applier.store.range(
                 key: key, end: end, revision: revision, limit: limit, countOnly: countOnly, visit: visit)
+        } catch {
+            applier.noteOwn(error)
+            throw error
+        }
+    }
+
+    func keys(
+        key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, visit: (RawKeyValue) -> Void
+    ) throws(StoreError) -> Int {
+        do throws(StoreError) {
+            return try applier.store.keys(key: key, end: end, revision: revision, limit: limit, visit: visit)
         } catch {
             applier.noteOwn(error)
             throw error

@@ -86,7 +86,7 @@ package struct ResponseSize {
         return sum
     }
 
-    private static func range(_ key: [UInt8], _ end: [UInt8], contains other: [UInt8]) -> Bool {
+    static func range(_ key: [UInt8], _ end: [UInt8], contains other: [UInt8]) -> Bool {
         if end.isEmpty { return other == key }
         return !other.lexicographicallyPrecedes(key) && (end == [0] || other.lexicographicallyPrecedes(end))
     }

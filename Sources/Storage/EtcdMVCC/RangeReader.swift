@@ -1,4 +1,5 @@
 import EtcdBackend
+import EtcdWireFormat
 
 /// A key range as requests name it.
 struct KeyRange {
@@ -69,6 +70,35 @@ struct RangeReader {
         return count
     }
 
+    /// The same with key-values from the index, which lack their values. It does not know leases, so leased ones are read whole.
+    func keys(_ range: KeyRange, at requested: Int64, limit: Int, visit: (RawKeyValue) -> Void) throws(StoreError)
+        -> Int
+    {
+        let revision = try revision(for: requested)
+        if range.isEmpty { return 0 }
+        var (left, place) = (limit > 0 ? limit : .max, RevisionPlace())
+        var failure: StoreError?
+        index.forEach(from: range.start, to: range.bound) { key, record in
+            guard let state = record.pointee.state(at: revision), !state.isTombstone else { return true }
+            if state.isLeased {
+                do throws(StoreError) {
+                    try withStored(state, near: &place) { visit(RawKeyValue(key, state, encoded: $0)) }
+                } catch { failure = error }
+            } else {
+                var pair = WireWriter(capacity: key.bytes.count + 40)
+                pair.alwaysBytes(1, key.bytes)
+                pair.varint(2, UInt64(truncatingIfNeeded: state.created))
+                pair.varint(3, UInt64(truncatingIfNeeded: state.main))
+                pair.varint(4, UInt64(truncatingIfNeeded: state.version))
+                pair.bytes.withUnsafeBytes { visit(RawKeyValue(key, state, encoded: $0)) }
+            }
+            left -= 1
+            return left > 0 && failure == nil
+        }
+        if let failure { throw failure }
+        return index.count(from: range.start, to: range.bound, at: revision)
+    }
+
     /// Visits the key-values of the range in key order until `visit` returns false.
     func scan(_ range: KeyRange, at requested: Int64, visit: (RawKeyValue) -> Bool) throws(StoreError) {
         let revision = try revision(for: requested)
@@ -131,10 +161,7 @@ struct RangeReader {
     ) throws(StoreError) -> Bool {
         var goesOn = true
         try withStored(state, near: &place) { bytes in
-            goesOn = visit(
-                RawKeyValue(
-                    keyBytes: key, encoded: bytes, createRevision: state.created, modRevision: state.main,
-                    subRevision: Int64(state.sub), version: state.version, hasLease: state.isLeased))
+            goesOn = visit(RawKeyValue(key, state, encoded: bytes))
         }
         return goesOn
     }
@@ -198,6 +225,15 @@ struct RangeReader {
             throw backend.noting(.corrupt(revision: state.revision, what: "the key-value cannot be decoded"))
         }
         return lease
+    }
+}
+
+extension RawKeyValue {
+    @inline(__always)
+    fileprivate init(_ key: KeyBytes, _ state: KeyState, encoded: UnsafeRawBufferPointer) {
+        self.init(
+            keyBytes: key, encoded: encoded, createRevision: state.created, modRevision: state.main,
+            subRevision: Int64(state.sub), version: state.version, hasLease: state.isLeased)
     }
 }
 

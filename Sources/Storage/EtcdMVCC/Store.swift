@@ -264,6 +264,15 @@ public final class Store {
         }
     }
 
+    /// Visits a range whose values are not wanted, and returns its count; see ``RangeReader/keys(_:at:limit:visit:)``.
+    package func keys(
+        key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, visit: (RawKeyValue) -> Void
+    ) throws(StoreError) -> Int {
+        try withRange(key, end ?? key + [0]) { (range) throws(StoreError) in
+            try reader.keys(range, at: revision, limit: limit, visit: visit)
+        }
+    }
+
     /// The revisions of `key` now. They come from the index, so nothing is read from the backend.
     package func revisions(of key: [UInt8]) -> KeyRevisions {
         guard let state = key.withUnsafeBytes({ index.reader.state(of: $0, at: .max) }) else { return KeyRevisions() }

@@ -93,6 +93,15 @@ public final class StoreView: Sendable {
         }
     }
 
+    /// Visits a range whose values are not wanted, and returns its count; see ``RangeReader/keys(_:at:limit:visit:)``.
+    package func keys(
+        key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, visit: (RawKeyValue) -> Void
+    ) throws(StoreError) -> Int {
+        try withRange(key, end ?? key + [0]) { (range) throws(StoreError) in
+            try reader.keys(range, at: revision, limit: limit, visit: visit)
+        }
+    }
+
     /// Visits the sizes of all keys of a range that the index knows, deleted ones too, without reading the file.
     package func scanSizes(
         from key: [UInt8], to end: [UInt8], revision: Int64, visit: (UnsafeRawBufferPointer, KeySizes) -> Bool
@@ -245,8 +254,12 @@ public final class StoreView: Sendable {
     }
 
     /// The result of `ask` about the first `limit` pairs of a range, unless they were lately found cached.
-    package func isCached(key: [UInt8], end: [UInt8], revision: Int64, limit: Int, ask: () -> Bool) -> Bool {
-        let numbers = withUnsafeBytes(of: (revision > 0 ? revision : currentRevision, limit)) { CRC32C.update(0, $0) }
+    package func isCached(key: [UInt8], end: [UInt8], revision: Int64, limit: Int, omitsValues: Bool, ask: () -> Bool)
+        -> Bool
+    {
+        let numbers = withUnsafeBytes(of: (revision > 0 ? revision : currentRevision, limit, omitsValues ? 1 : 0)) {
+            CRC32C.update(0, $0)
+        }
         return backend.isCached(
             read: UInt64(CRC32C.update(numbers, key)) << 32 | UInt64(CRC32C.update(0, end)), ask: ask)
     }
@@ -273,15 +286,13 @@ public final class StoreView: Sendable {
         return KeyRevisions(createRevision: state.created, modRevision: state.main, version: state.version)
     }
 
-    /// Waits until the first `limit` pairs of a range are cached, and returns their number. Errors are left to the read that follows.
-    package func cache(key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int) -> Int {
-        var count = 0
-        _ = try? range(key: key, end: end, revision: revision, limit: limit) { pair in
+    /// Waits until the key-values are cached. Errors are left to the read that follows.
+    package func cache(_ wanted: [(key: [UInt8], revision: Int64)]) {
+        fetch(wanted)
+        for (key, revision) in wanted {
             // Touches each of its pages.
-            _ = CRC32C.update(0, pair.encoded)
-            count += 1
+            _ = try? range(key: key, end: nil, revision: revision) { _ = CRC32C.update(0, $0.encoded) }
         }
-        return count
     }
 
     /// Has the disk read the key-values together.

@@ -48,6 +48,8 @@ import Testing
         #expect(judge("get \(key)") == .zero)
         #expect(judge("get \(key) end=0 limit=1") == .zero)
         #expect(judge("get k end=0 count") == .zero)
+        #expect(judge("get k end=0 keys") == .zero)
+        #expect(judge("get k end=0") == .many)
         #expect(judge("get x end=0") == .zero)
     }
 
@@ -71,20 +73,32 @@ import Testing
         }
     }
 
-    @Test(arguments: [
-        ("put k1000 v", ""), ("put k1000 v prev", "k1000"), ("put k1000 '' ignore-value", "k1000"),
-        ("delete k1000", ""), ("delete k end=l prev", "k"),
-        ("txn if version of k1000 = 1 then delete k1000 else get k1000", ""),
-        ("txn if version of k1000 = 2 then get a else get b ; get c count", "b"),
-        ("txn if create of missing = 0 then ( txn if mod of k1000 < 1 then get a else get b ) else get c", "b"),
-        ("txn if value of k1000 = v then get a else get b", "k1000 a b"),
-        ("txn if version of k1000 = 2 and value of k1001 = v then get a else get b", "b"),
-        ("txn if version of k to l = 1 and version of k1000 = 2 then get a else get b", "k b"),
-    ])
-    func aWritePrefetchesOnlyWhatTheIndexCannotRuleOut(write: String, keys: String) {
+    @Test(
+        arguments: [
+            ("put k1000 v", []), ("put k1000 v prev", [0]), ("put k1000 '' ignore-value", [0]),
+            ("delete k1000", []), ("delete k end=l prev", Array(0..<300)),
+            ("txn then get k end=l keys ; get k end=l count ; get k end=l limit=20", Array(0..<20)),
+            ("txn then delete k end=k1298 ; put k1299 v ; get k end=l", [298]),
+            ("txn if version of k1000 = 1 then delete k1000 else get k1000", []),
+            ("txn if version of k1000 = 2 and value of k1003 = v then get k1001 else get k1002", [2]),
+            (
+                "txn if create of x = 0 then ( txn if mod of k1000 < 1 then get k1001 else get k1002 ) else get k1003",
+                [2]
+            ),
+            ("txn if value of k1000 = v then get k1001 else get k1002", [0, 2]),
+            ("txn if value of k1000 != v then get k1001 else get k1002", [0, 1]),
+            ("txn if value of x != v then get k1001 else get k1002", [2]),
+            ("txn if version of k to k1032 = 1 then get k1032 else get k1033", Array(0...32)),
+            ("txn if version of k to l = 2 then get k1017 else get k1016", Array(0...16)),
+        ] as [(String, [Int])])
+    func aWritePrefetchesWhatItWillRead(write: String, places: [Int]) {
         var words = Words(write)
-        let ranges = Prefetch(words.operation(), on: view).ranges
-        #expect(ranges.map { String(decoding: $0.key, as: UTF8.self) }.joined(separator: " ") == keys)
+        var (prefetch, keys) = (Prefetch(words.operation()), [[UInt8]]())
+        while let batch = prefetch.nextBatch(on: view) {
+            #expect(batch.count <= 16)
+            keys += batch.map(\.key)
+        }
+        #expect(keys == places.map { Self.keys[$0] })
     }
 
     @Test func aListWaitsOftenAndAGetOnce() throws {

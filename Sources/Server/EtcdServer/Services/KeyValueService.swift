@@ -217,7 +217,7 @@ final class KeyValueService: Sendable {
             if let range = request.otherwise, !range.countOnly {
                 // A request that has to wait, for the disk or for memory, is decoded.
                 let view = publisher.latest()
-                if view.isCold, request.reads(on: view) { return false }
+                if request.needsPrefetch(on: view) { return false }
                 let bytes = range.keysOnly ? 0 : view.storedCount(of: range.key)
                 if bytes > RequestMemory.smallMessage {
                     response = large.memory.budget.take(bytes, for: call.connectionNumber)
@@ -366,8 +366,8 @@ final class KeyValueService: Sendable {
         _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, as write: RequestOp, cost: Int,
         _ call: UnaryCall
     ) {
-        let view = publisher.latest()
-        guard view.isCold, case let prefetch = Prefetch(write, on: view), prefetch.isNeeded(on: view) else {
+        let prefetch = Prefetch(write)
+        guard prefetch.isNeeded(on: publisher.latest()) else {
             return propose(kind, request, as: write, cost: cost, call)
         }
         prefetcher.run(prefetch, for: call) { [self] in

@@ -1,6 +1,7 @@
 import EtcdApplier
 import EtcdMVCC
 import EtcdRPC
+import NIOCore
 import Synchronization
 
 /// Runs a ``Prefetch`` for a call, on threads that no read shares.
@@ -17,11 +18,19 @@ struct Prefetcher: Sendable {
 
     /// Call this on the call's event loop. `then` runs there too, unless the call is cancelled.
     func run(_ prefetch: Prefetch, for call: UnaryCall, then: @escaping @Sendable () -> Void) {
-        let (waiting, eventLoop) = (Waiting(prefetch, then), call.eventLoop)
+        let waiting = Waiting(prefetch, then)
         call.onCancel { _ in waiting.work.withLock { $0 = nil } }
-        threads.submit { [publisher] isStopped in
-            if !isStopped { waiting.work.withLock { $0?.prefetch }?.read(from: publisher.latest()) }
-            eventLoop.execute { waiting.work.withLock { $0.take() }?.then() }
+        readBatch(waiting, call.eventLoop)
+    }
+
+    /// Writes take turns, batch by batch.
+    private func readBatch(_ waiting: Waiting, _ eventLoop: any EventLoop) {
+        threads.submit { isStopped in
+            guard !isStopped, var prefetch = waiting.work.withLock({ $0?.prefetch }),
+                prefetch.readBatch(from: publisher.latest())
+            else { return eventLoop.execute { waiting.work.withLock { $0.take() }?.then() } }
+            waiting.work.withLock { $0?.prefetch = prefetch }
+            readBatch(waiting, eventLoop)
         }
     }
 }
