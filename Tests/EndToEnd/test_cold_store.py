@@ -122,8 +122,9 @@ def test_a_member_that_waits_within_an_entry_does_all_that_needs_no_store(cold):
     disk.slow_down(0.2, 0.2)
     before = other.put("settled").header.revision
     with ThreadPoolExecutor(1) as threads:
-        operations = [{"request_put": {"key": b"settled"}}, {"request_range": prefix("other")}]
-        threads.submit(member.client.call, "KV.Txn", success=operations, timeout=120)
+        # Only the member that takes a call prefetches for it.
+        compare = [{**prefix("other"), "target": "VALUE", "value": VALUE}]
+        threads.submit(other.client.call, "KV.Txn", compare=compare, success=[{"request_put": {"key": b"settled"}}], timeout=120)
         try:
             wait_until(lambda: other.ask("Maintenance.Status").header.revision > before, "the entry to be committed")
             wait_until(lambda: disk.reads > 5, "its reads")
@@ -194,8 +195,15 @@ def test_watchers_that_wait_for_previous_values_hold_up_no_list(cold):
         stream.close()
 
 
-@pytest.mark.parametrize("method", ["KV.Range", "KV.RangeStream"])
-def test_lists_whose_beginning_is_cached_hold_up_no_other(cold, method):
+NEW_AND_OTHER = {"key": b"new/", "range_end": b"other0"}
+
+
+@pytest.mark.parametrize(("method", "fields"), [
+    ("KV.Range", NEW_AND_OTHER), ("KV.RangeStream", NEW_AND_OTHER),
+    ("KV.Range", {**NEW_AND_OTHER, "sort_target": "VALUE", "sort_order": "ASCEND", "limit": 1}),
+    ("KV.Txn", {"compare": [{**NEW_AND_OTHER, "target": "VALUE", "result": "NOT_EQUAL", "value": b"x"}]}),
+], ids=["list", "stream", "sorted", "comparison"])
+def test_lists_whose_beginning_is_cached_hold_up_no_other(cold, method, fields):
     cluster, disk = cold
     member = cluster.members[0]
     disk.slow_down(0, 0)
@@ -210,7 +218,7 @@ def test_lists_whose_beginning_is_cached_hold_up_no_other(cold, method):
     before = disk.reads
     # More than any member has readers.
     with ThreadPoolExecutor(33) as threads:
-        lists = [threads.submit(member.client.call, method, key=b"new/", range_end=b"other0", timeout=120) for _ in range(33)]
+        lists = [threads.submit(member.client.call, method, **fields, timeout=120) for _ in range(33)]
         wait_until(lambda: disk.reads > before + 20, "reads for the lists")
         before = disk.reads
         assert len(member.ask("KV.Range", **prefix("new")).kvs) == 300

@@ -74,6 +74,7 @@ extension MemberProcess {
     private func prepare(_ answer: ReadAnswer, _ reply: @escaping (Reply) -> Void) {
         do throws(EtcdError) {
             if try answer.prepare(pairs: 1 + random.below(30)) { return write(answer, after: [], reply) }
+            if answer.measuringWaitsForDisk { _ = answer.move(to: core.applier.store.publisher.latest()) }
             afterStep { [self] in prepare(answer, reply) }
         } catch {
             fail(error, reply)

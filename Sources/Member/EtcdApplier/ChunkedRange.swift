@@ -13,6 +13,9 @@ package final class ChunkedRange: @unchecked Sendable {
     /// How many pairs one step looks at: a few milliseconds of work at most, so that other calls get their turn.
     static let pairsPerStep = 8_192
 
+    /// As many uncached pairs are asked of the disk together.
+    private static let pairsPerFetch = 16
+
     private let request: RangeRequest
     private var view: StoreView
     private let revision: Int64
@@ -29,6 +32,8 @@ package final class ChunkedRange: @unchecked Sendable {
     /// How many pairs ``prepare()`` has yet to look at, and where they begin.
     private var unseen: Int
     private var seenTo: [UInt8]
+    /// The pairs of its next step, and those whose values that needs from the disk.
+    private var nextStep: (pairs: Int, missing: [(revision: Revision, bytes: Int)])?
     /// For a range in key order: how many pairs are not written yet, and where they begin.
     private var unwritten: Int
     private var writtenTo: [UInt8]
@@ -118,7 +123,15 @@ package final class ChunkedRange: @unchecked Sendable {
     package func prepare() throws(EtcdError) -> Bool { try prepare(pairs: Self.pairsPerStep) }
 
     func prepare(pairs: Int) throws(EtcdError) -> Bool {
-        var left = min(unseen, pairs)
+        if nextStep == nil {
+            try planStep(of: min(unseen, pairs))
+            if measuringWaitsForDisk { return false }
+        }
+        var left = 0
+        if let step = nextStep.take() {
+            left = step.pairs
+            view.fetch(changes: step.missing)
+        }
         if left > 0 {
             unseen -= left
             var next: [UInt8] = []
@@ -141,6 +154,28 @@ package final class ChunkedRange: @unchecked Sendable {
         try sortCandidates()
         if !exchange(&isPrepared, with: true) { unwrittenBytes = length }
         return true
+    }
+
+    /// Whether the next call of ``prepare()`` needs ``DiskReads/many``.
+    package var measuringWaitsForDisk: Bool { nextStep?.missing.count ?? 0 > DiskReads.fewPages }
+
+    /// Measuring reads values to sort by them, and for their leases if they are left out.
+    private func planStep(of most: Int) throws(EtcdError) {
+        let readsAll = request.sortTarget == .value
+        guard most > 0, readsAll || request.keysOnly else { return nextStep = (most, []) }
+        var (pairs, missing) = (0, [(revision: Revision, bytes: Int)]())
+        try visitKeys(from: seenTo) { key throws(EtcdError) in
+            pairs += 1
+            if readsAll || key.hasLease,
+                request.admits(modRevision: key.modRevision, createRevision: key.createRevision),
+                !view.isCached(key)
+            {
+                missing.append((Revision(main: key.modRevision, sub: key.subRevision), key.encodedCount))
+            }
+            return pairs < most && missing.count < Self.pairsPerFetch
+        }
+        guard pairs > 0 else { throw Self.changed }
+        nextStep = (pairs, missing)
     }
 
     private func candidate(_ key: RawKey) throws(EtcdError) -> Candidate {
@@ -201,10 +236,16 @@ package final class ChunkedRange: @unchecked Sendable {
             while nextCandidate < candidates.count {
                 let candidate = candidates[nextCandidate]
                 guard chunk.bytes.isEmpty || chunk.bytes.count + candidate.size <= limit else { return true }
-                nextCandidate += 1
+                defer { nextCandidate += 1 }
                 if request.omitsValues {
                     copyField(of: candidate, to: &chunk)
                 } else {
+                    if view.isCold, !view.isCached(candidate.revision) {
+                        view.fetch(
+                            changes: candidates[nextCandidate...].prefix(Self.pairsPerFetch).map {
+                                ($0.revision, $0.size)
+                            })
+                    }
                     try withKeyValue(candidate.revision, near: &place) { append($0, to: &chunk) }
                 }
             }

@@ -41,7 +41,13 @@ package enum DiskReads: Sendable {
         }
 
         mutating func add(_ request: TxnRequest) {
-            for comparison in request.compare { add(comparison.key, comparison.rangeEnd) }
+            for comparison in request.compare where comparison.holds(byIndexOf: view) == nil {
+                // Unlike a range, a comparison cannot change threads when it comes to pairs that were not asked about.
+                let end = comparison.rangeEnd.isEmpty ? nil : comparison.rangeEnd
+                let count = try? view.range(key: comparison.key, end: end, countOnly: true) { _ in }.count
+                missing += max(0, (count ?? 0) - unasked)
+                add(comparison.key, comparison.rangeEnd)
+            }
             for operation in request.success + request.failure {
                 if case .range(let range) = operation { add(range) }
                 if case .txn(let nested) = operation { add(nested) }

@@ -27,7 +27,7 @@ package struct Prefetch: Sendable {
     /// As many reads as a list overlaps, or a few of the disk's requests.
     private static let batch = (pairs: 16, bytes: 256 << 10)
     /// What an event loop looks at: a fraction of a millisecond.
-    private static let judged = (batches: 16, bytes: 2 << 20)
+    private static let judged = (pairs: DiskReads.pairsAsked, bytes: 2 << 20)
 
     /// The next one last.
     private var steps: [Step]
@@ -36,16 +36,13 @@ package struct Prefetch: Sendable {
 
     package init(_ write: RequestOp) { steps = [.run(write)] }
 
-    /// Does not wait for the disk.
-    package func isNeeded(on view: StoreView) -> Bool { misses(on: view) ?? view.isCold }
-
-    /// Nil if the first batches do not tell.
-    private func misses(on view: StoreView) -> Bool? {
+    /// False if all is found cached, in the time that an event loop has. Does not wait for the disk.
+    package func isNeeded(on view: StoreView) -> Bool {
         var (rest, left) = (self, Self.judged)
         while let pairs = rest.nextBatch(on: view) {
             guard pairs.allSatisfy(\.isCached) else { return true }
-            left = (left.batches - 1, pairs.reduce(left.bytes) { $0 - $1.bytes })
-            if left.batches < 0 || left.bytes < 0 { return nil }
+            left = (left.pairs - max(1, pairs.count), pairs.reduce(left.bytes) { $0 - $1.bytes })
+            if left.pairs < 0 || left.bytes < 0 { return true }
         }
         return false
     }
@@ -56,7 +53,7 @@ package struct Prefetch: Sendable {
             guard let missing = nextBatch(on: view)?.filter({ !$0.isCached }) else { return false }
             guard !missing.isEmpty else { continue }
             view.cache(missing.map { ($0.key, $0.revision) })
-            return misses(on: view) ?? true
+            return isNeeded(on: view)
         }
         return true
     }

@@ -109,6 +109,9 @@ package final class ReadAnswer: @unchecked Sendable {
         return true
     }
 
+    /// See ``ChunkedRange/measuringWaitsForDisk``.
+    package var measuringWaitsForDisk: Bool { unmeasured.last?.measuringWaitsForDisk ?? false }
+
     /// The next bytes: about `limit` of them, a single pair that is longer, or what is left. Throws when the store
     /// turns out to be damaged; the response cannot be completed then.
     package func nextChunk(_ limit: Int) throws(EtcdError) -> [UInt8] {

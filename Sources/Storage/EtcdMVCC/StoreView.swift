@@ -300,6 +300,11 @@ public final class StoreView: Sendable {
         backend.fetch(wanted.compactMap(state).map { ($0.revisionKey, $0.storedCount) })
     }
 
+    package func fetch(changes: [(revision: Revision, bytes: Int)]) {
+        guard !changes.isEmpty else { return }
+        backend.fetch(changes.map { (RevisionKey(main: $0.revision.main, sub: $0.revision.sub), $0.bytes) })
+    }
+
     private func state(of key: [UInt8], at revision: Int64) -> KeyState? {
         key.withUnsafeBytes { index.reader.state(of: $0, at: revision) }
     }

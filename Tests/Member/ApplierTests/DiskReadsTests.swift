@@ -136,6 +136,14 @@ import Testing
         #expect(written == whole)
     }
 
+    @Test(arguments: [("sort=value order=ascend", true), ("sort=mod order=ascend", false), ("keys", false)])
+    func measuringTellsBeforeItWaits(options: String, waits: Bool) throws {
+        var words = Words("get k end=l \(options)")
+        let answer = try ReadAnswer(TxnRequest(success: [words.operation()]), on: view, header: ResponseHeader())
+        #expect(try answer.prepare() != waits)
+        #expect(answer.measuringWaitsForDisk == waits)
+    }
+
     @Test func onlyWhatIsCachedIsRememberedAndOnlyForAPeriod() {
         let residency = store.backend.database.residency
         #expect([false, true, false].map { told in residency.isCached(.max) { told } } == [false, true, true])

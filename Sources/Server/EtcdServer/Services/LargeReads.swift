@@ -135,6 +135,10 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
                 }
                 self.answer = answer
                 let isPrepared = try answer.prepare()
+                if answer.measuringWaitsForDisk {
+                    diskReads = .many
+                    _ = answer.move(to: reads.publisher.latest())
+                }
                 guard hasMemory(for: answer) else { return }
                 // Other reads have their turn between two steps.
                 guard isPrepared else { return prepare() }

@@ -137,7 +137,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     ) throws(EtcdError) -> Step {
         let isPrepared = try range.prepare()
         claim.resize(to: max(bytesPerChunk, range.longestPair) + range.mostHeldBytes)
-        if !isPrepared { return .measured }
+        if !isPrepared { return range.measuringWaitsForDisk ? .waitsForDisk : .measured }
         if diskReads != .many, ChunkedRange.waitForDisk([range], inNext: bytesPerChunk) { return .waitsForDisk }
         var writer = WireWriter(capacity: min(bytesPerChunk, range.length))
         let hasMore = try range.write(to: &writer, until: bytesPerChunk)
@@ -159,7 +159,10 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             if let (permit, request) = checked {
                 try service.batchers.authority.confirm(permit) { walk throws(EtcdError) in try walk.check(request) }
             }
-            if case .waitsForDisk = step { diskReads = .many }
+            if case .waitsForDisk = step {
+                diskReads = .many
+                _ = range?.move(to: publisher.latest())
+            }
             guard case .chunk(let message, let isLast) = step else { return readNext() }
             release?.noteChunk()
             call.send(parts: message)
