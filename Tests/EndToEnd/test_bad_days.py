@@ -17,10 +17,11 @@ from days.verdict import worse  # noqa: E402
 SKIPPED = 77
 # Days that etcd gets through with time to spare, so that a busy machine changes no count.
 SEEDS = {"slow quorum": 45, "stalls": 383, "pauses": 14, "far apart": 58, "locks": 77, "lists": 82, "large puts": 32}
+IN_SOAK = ("pauses", "locks", "lists")
 
 
 @pytest.mark.ours_only
-@pytest.mark.parametrize("day", SEEDS)
+@pytest.mark.parametrize("day", [pytest.param(day, marks=pytest.mark.soak) if day in IN_SOAK else day for day in SEEDS])
 def test_ours_is_no_worse_than_etcd(directory, day):
     done = subprocess.run([
         sys.executable, TROUBLE / "bad_days.py", "--seed", str(SEEDS[day]), "--counts-only",

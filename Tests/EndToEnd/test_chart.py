@@ -168,6 +168,7 @@ class Release:
             self.end(name, signal.SIGKILL)
 
 
+@pytest.mark.soak
 def test_members_come_and_come_back_but_never_on_a_guess(image, directory, ending):
     network = ending(Network())
     node = ending(Node("node", directory, network, [image]))

@@ -228,6 +228,7 @@ def test_short_log_without_a_snapshot(member_with, directory, first):
 
 
 @pytest.mark.parametrize("first", ("genuine", "ours"))
+@pytest.mark.soak
 def test_several_segments(member_with, directory, first):
     """More log than two segments hold, with and without raft snapshots between them."""
     journey = Journey(member_with, directory)

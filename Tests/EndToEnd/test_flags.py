@@ -45,6 +45,7 @@ def test_the_backend_is_committed_as_often_as_asked(member_with, binary):
 
 
 @BINARIES
+@pytest.mark.soak
 def test_old_segments_of_the_log_are_removed(member_with, binary):
     """With --max-wals=0 none are; with another number a start removes those beyond it that no snapshot needs."""
     flags = ("--snapshot-count=5", "--unsafe-no-fsync", "--max-request-bytes=12000000")

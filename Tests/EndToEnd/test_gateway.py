@@ -90,6 +90,7 @@ def test_many_connections_at_once(gateway_to):
 
 
 @pytest.mark.parametrize("kind", (OURS, GO, "3.5"))
+@pytest.mark.soak
 def test_members_that_are_killed_and_replaced(cluster_with, gateway_to, kind):
     """Clients know one address. What was acknowledged is there, whatever happens behind it."""
     cluster: Cluster = cluster_with(kind, kind, kind)

@@ -312,6 +312,7 @@ def test_leased_keys_are_read_without_the_cluster(cluster_with, proxy_to):
 
 
 @pytest.mark.parametrize("kind", (OURS, "3.5"))
+@pytest.mark.soak
 def test_members_that_are_killed_and_replaced(cluster_with, proxy_to, kind):
     """No acknowledged write is lost, and a watch gets each event once, whatever happens behind the proxy."""
     cluster: Cluster = cluster_with(kind, kind, kind)

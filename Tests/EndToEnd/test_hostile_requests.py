@@ -320,6 +320,7 @@ def test_physical_compaction_of_many_revisions(member_with, client_of):
 
 
 @pytest.mark.ours_only
+@pytest.mark.soak
 def test_unread_snapshot_streams(member_with, client_of):
     """Clients that ask for a snapshot and read none of it cost no thread each and stop nobody else."""
     member: Member = member_with().start()

@@ -98,6 +98,7 @@ def test_rolling_exchange_on_the_same_data_directories(cluster_with, options):
     assert [found.ID for found in cluster.listed()] == sorted(identities)
 
 
+@pytest.mark.soak
 def test_rolling_replacement_by_new_members(cluster_with):
     """Each member is removed and a fresh one added: Go by ours, ours by Go, under load."""
     cluster = cluster_with(GO, GO, GO, **SNAPSHOTS)

@@ -92,6 +92,7 @@ def test_debian_package(packages, machine_with):
 
 
 @pytest.mark.parametrize("version", ("3.4", "3.5"))
+@pytest.mark.soak
 def test_in_the_place_of_debians_etcd(packages, machine_with, version):
     """etcd-server's settings and data go on with ours, and with etcd-server again."""
     machine = machine_with(clean_system(), has_own_network=False)

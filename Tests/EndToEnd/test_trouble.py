@@ -31,6 +31,7 @@ def trouble(directory: Path, server: str, seconds: str, *flags: str) -> str:
 
 
 @pytest.mark.parametrize("members", ["ours,ours,ours"])
+@pytest.mark.soak
 def test_nothing_is_lost_in_trouble(directory: Path, members: str):
     said = trouble(directory, settings.UNDER_TEST, SECONDS, "--members", members)
     if not settings.UNDER_TEST_IS_GENUINE:
