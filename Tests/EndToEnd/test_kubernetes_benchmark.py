@@ -96,6 +96,20 @@ def test_a_run_plays_the_mix_and_leaves_nothing(member_with, running, kind):
     assert_only(member, *neighbours)
 
 
+def test_a_low_limit_of_operations_is_no_shortfall(member_with, running):
+    member = member_with(None, "--max-txn-ops=7").start()
+    assert set(causes(result_of(running(member, "Playing", "--compactions=1")))) <= DELAYS
+
+
+def test_a_user_who_may_not_compact_is_told_before_the_fill(member_with):
+    member = member_with().start()
+    for words in ("user add root:secret", "user grant-role root root", "user add writer:secret", "role add all",
+                  "role grant-permission all readwrite / --prefix", "user grant-role writer all", "auth enable"):
+        assert ctl(member, *words.split()).returncode == 0
+    refused = benchmark(member, "-y", "--user=writer:secret")
+    assert refused.returncode == 1 and "permission denied" in refused.stderr and "Filling" not in refused.stderr
+
+
 def test_nothing_is_written_without_consent_or_over_other_keys(member_with):
     member = member_with().start()
     ctl(member, "put", "/taken/key", "stays")

@@ -36,6 +36,7 @@ enum KubernetesBenchmark {
         try await checkQuota(plan, connection)
         try announce(plan, invocation)
         let store = try KubernetesStore(plan, prefix: RawText.bytes(invocation[prefix]), connection)
+        try await store.checkRightToCompact()
         guard try await store.claim() else {
             throw CommandFailure(
                 .invalidInput, "prefix \"\(invocation[prefix])\" has keys: delete them, or choose another --prefix")

@@ -99,6 +99,11 @@ final class KubernetesStore: Sendable {
             lease: resource.kind == .events ? lease(stamp.object / plan.mix.eventsPerLease) : nil)
     }
 
+    /// Throws at once if this user may not compact. No store has that revision, so nothing changes.
+    func checkRightToCompact() async throws {
+        do { try await etcd.compact(at: .max) } catch EtcdError.futureRevision {}
+    }
+
     /// Takes the prefix, unless it has keys.
     func claim() async throws -> Bool {
         try await etcd.transaction(if: [.createRevision(ofAll: .all) == 0], then: [.put(Self.claimKey, "")]).succeeded
@@ -110,11 +115,28 @@ final class KubernetesStore: Sendable {
         // Events first: nobody reads them, so they are what a cluster's page cache has let go.
         for resource in plan.mix.resources.reversed() {
             try await each(0..<(resource.count + size - 1) / size, "batches of \(resource.kind)") { [self] batch in
-                let objects = batch * size..<min(resource.count, (batch + 1) * size)
-                _ = try await etcd.transaction(
-                    if: [.exists(Self.claimKey), .missing(resource.key(objects.lowerBound))],
-                    then: objects.map { put(resource.key($0), .init(object: $0), of: resource) })
+                try await create(batch * size..<min(resource.count, (batch + 1) * size), of: resource)
             }
+        }
+        // The other resources are listed.
+        let events = plan.mix[.events]
+        try await retrying {
+            let count = try await etcd.count(.prefix(events.prefix))
+            guard count == events.count else {
+                throw Shortfall(.correctness, "the store has \(count) of \(events.count) events")
+            }
+        }
+    }
+
+    /// In halves if `--max-txn-ops` is lower than by default. The last object shows that all exist.
+    private func create(_ objects: Range<Int>, of resource: KubernetesMix.Resource) async throws {
+        do {
+            _ = try await etcd.transaction(
+                if: [.exists(Self.claimKey), .missing(resource.key(objects.upperBound - 1))],
+                then: objects.map { put(resource.key($0), .init(object: $0), of: resource) })
+        } catch EtcdError.tooManyOperations where objects.count > 1 {
+            try await create(objects.prefix(objects.count / 2), of: resource)
+            try await create(objects.dropFirst(objects.count / 2), of: resource)
         }
     }
 
