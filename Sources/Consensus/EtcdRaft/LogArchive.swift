@@ -16,6 +16,9 @@ extension RawNode {
     /// The next entry that a leader sends to `member`.
     package func nextIndex(of member: UInt64) -> UInt64? { replica.tracker[member]?.next }
 
+    /// Whether a leader has decided to send `member` a snapshot, and has not heard of its end.
+    package func isSendingSnapshot(to member: UInt64) -> Bool { replica.tracker[member]?.state == .snapshot }
+
     package func continueAppends(to member: UInt64) {
         guard damage == nil, replica.role == .leader else { return }
         while replica.sendAppend(to: member, sendIfEmpty: false) {}

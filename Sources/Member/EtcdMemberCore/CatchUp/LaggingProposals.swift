@@ -32,6 +32,7 @@ extension MemberCore {
     package func maySendSnapshot(to member: UInt64) -> Bool {
         guard isLeader, let next = raft.nextIndex(of: member) else { return false }
         if let transfer = transfers.underWay[member] { return transfer.stage == .waiting }
-        return next < log.firstIndex && !isFedFromWAL(member)
+        // Raft's order becomes a transfer only at the end of the turn.
+        return raft.isSendingSnapshot(to: member) || next < log.firstIndex && !isFedFromWAL(member)
     }
 }
