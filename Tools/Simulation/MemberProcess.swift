@@ -60,6 +60,7 @@ final class MemberProcess {
     var mistakes = MistakeMemory()
     /// The last applied entry when the next one last began to wait for a compaction, and that time.
     var braked = (index: UInt64.max, since: Int64(0))
+    var download: SnapshotDownload?
     private(set) var brakePeriod: Int64 = 0
     /// By member, an entry that it may have lacked at the last purge that found it connected.
     var nextOfPeers: [UInt64: UInt64] = [:]
@@ -298,7 +299,10 @@ final class MemberProcess {
         carryOut(loop.settle())
         guard isAlive else { return }
         judgeBrake()
-        if let commit = nextCommit() { order(.commit(commit.job, commit.plan)) }
+        if let commit = nextCommit() {
+            judgeDownload(beside: commit.job)
+            order(.commit(commit.job, commit.plan))
+        }
         if core.mayUseStore, loop.compactIfDue() { loop.compactionStepped(until: now) }
         mailbox.insert(contentsOf: takeLate().map(Event.loop), at: 0)
         let next = loop.deadline

@@ -16,7 +16,8 @@ extension MemberProcess {
             if kind == .txn, case .success(let response) = outcome { judge(foreseen, at: revision, response) }
             reply(outcome)
         }
-        guard prefetch.isNeeded(on: view) else { return propose(judged) }
+        let byShortcut = kind == .txn ? request.withUnsafeBytes { UpdateRequestView($0)?.needsPrefetch(on: view) } : nil
+        guard byShortcut != false, prefetch.isNeeded(on: view) else { return propose(judged) }
         read(prefetch) { propose(judged) }
     }
 

@@ -112,6 +112,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case hashesAcrossCompaction
     /// Prefetches for a transaction as if it could not fail.
     case prefetchesOneBranch
+    /// Compacts beside a snapshot as if there were no quota.
+    case compactsIntoQuota
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)
@@ -123,7 +125,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .keepsOldPermissions: .permissions
         case .renewsWithoutQuorum, .revokesAsFormerLeader: .longLeases
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
-        case .trustsSnapshotFile, .outwaitsCompaction: .filling
+        case .trustsSnapshotFile, .outwaitsCompaction, .compactsIntoQuota: .filling
         case .hashesDroppedRecords: .sparse
         case .losesCompactedEvents, .cancelsLaggingWatchers: .sharedStreams
         case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries

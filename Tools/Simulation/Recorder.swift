@@ -28,7 +28,7 @@ final class Recorder {
         case majorityLost, decisionNeeded, wrongSnapshotDropped
         case operated, replacementJudged, endedWithLeader
         case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers, readCompactedHistory
-        case waitedForCompaction, prefetched
+        case waitedForCompaction, prefetched, waitedForSnapshot
     }
 
     /// One happening; the numbers mean what the kind says.

@@ -83,5 +83,6 @@ extension World {
         if workloads.contains(.longLeases) { add(1) { LeaseInspector(number: $0, world: self) } }
         if workloads.contains(.downgrades) { add(1) { DowngradeOperator(number: $0, world: self) } }
         if workloads.contains(.storeV2) { add(2) { StoreV2Client(number: $0, world: self) } }
+        if workloads.contains(.filling) { add(1) { DownloadClient(number: $0, world: self) } }
     }
 }

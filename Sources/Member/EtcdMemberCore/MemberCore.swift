@@ -294,6 +294,7 @@ package final class MemberCore {
     /// A commit of all that has been applied begins.
     package func backendCommitBegins() {
         brake.committingBytes = applier.backend.pendingBytes
+        applier.backend.isOutOfSpace = applier.isOutOfSpace
         commitWatchdog.began(index: appliedIndex)
         physicalCompactions.commitBegins()
         mergeSnapshots()

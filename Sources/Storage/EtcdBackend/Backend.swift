@@ -78,6 +78,10 @@ public final class Backend {
     /// Compacted changes, in ascending order, of which each commit removes as many as ``dropLimits`` allow.
     package private(set) var offeredDrops: [RevisionKey] = []
     package var dropLimits = DropLimits()
+    /// Whether a client or the next compaction waits for them, so that they do not wait long for a reader.
+    package var dropsAreAwaited = false
+    /// Whether NOSPACE is raised: all writes wait for them, and no room is left to save.
+    package var isOutOfSpace = false
     private var dropGrowth = DropGrowth()
 
     let disk: any Disk
@@ -336,7 +340,13 @@ public final class Backend {
     public var isCommitting: Bool { frozen != nil }
 
     /// Whether ``offeredDrops`` go no faster than new writes for now, since an old view keeps their pages.
-    package var dropsWaitForReader: Bool { dropGrowth.exceeds(dropShare, oldestRead: database.oldestRead) }
+    package var dropsWaitForReader: Bool { dropPace != .full }
+
+    private var dropPace: DropGrowth.Pace {
+        dropGrowth.pace(
+            readers: (database.oldestRead, database.sizeKeptForReaders), share: dropShare,
+            room: isOutOfSpace ? 0 : max(0, dropLimits.quota) - sizeInUse, isAwaited: dropsAreAwaited || isOutOfSpace)
+    }
 
     private var dropShare: Int { dropLimits.share(fileSize: fileSize, sizeInUse: sizeInUse) }
 
@@ -344,14 +354,15 @@ public final class Backend {
     /// finished, or an entry has been written in part (``isWithinEntry``).
     public func freezeCommit() -> CommitJob? {
         guard frozen == nil, !isWithinEntry else { return nil }
-        let share = offeredDrops.isEmpty || dropsWaitForReader ? 0 : dropShare
-        if share == 0, !offeredDrops.isEmpty { dropGrowth.notePause() }
+        let pace = offeredDrops.isEmpty ? .stopped : dropPace
+        if pace == .withWrites { dropGrowth.notePause() }
+        let share = pace == .full ? dropShare : 0
         guard !active.isEmpty || share > 0 else { return nil }
         let generation = active.frozen(dropsAreKnown: removesKnownChanges)
         active = Generation()
         frozen = generation
         return CommitJob(
-            generation: generation, offered: offeredDrops,
+            generation: generation, offered: pace == .stopped ? [] : offeredDrops,
             budget: dropLimits.budget(share: share, newBytes: generation.bytes), current: current, path: path)
     }
 
@@ -361,8 +372,8 @@ public final class Backend {
         guard let outcome = job.takeOutcome() else {
             invariantFailure("a commit is finished after its job has run without an error")
         }
-        if !offeredDrops.isEmpty {
-            dropGrowth.note(outcome.fileSize - fileSize - (frozen?.bytes ?? 0), oldestRead: database.oldestRead)
+        if job.hasDrops {
+            dropGrowth.note(moved: job.movedBytes, by: outcome.view.transaction.id, oldestRead: database.oldestRead)
             offeredDrops = Array(offeredDrops.dropFirst(job.takenDrops.load(ordering: .acquiring)))
         }
         file = outcome.view
@@ -396,6 +407,8 @@ public final class Backend {
     /// one.
     func adopt(_ view: FileView, of database: Database) -> FileView {
         defer { file = view }
+        // The new file counts its transactions anew.
+        dropGrowth = DropGrowth()
         fileSize = database.fileSize
         sizeInUse = database.sizeInUse
         return file

@@ -11,6 +11,7 @@ public final class CommitJob: Sendable {
     private let budget: DropBudget
     /// How many of the offered drops the commit has taken.
     let takenDrops = Atomic(0)
+    private let moved = Atomic(0)
     private let current: CurrentDatabase
     private let path: String
     private let outcome = Mutex<CommitOutcome?>(nil)
@@ -25,6 +26,12 @@ public final class CommitJob: Sendable {
         operations = generation.operations
     }
 
+    /// Whether it may take a part of a compaction.
+    package var hasDrops: Bool { !offered.isEmpty }
+
+    /// About the bytes of kept changes that its drops have written again, once it has run.
+    package var movedBytes: Int { moved.load(ordering: .acquiring) }
+
     /// Writes the generation, synchronises the file and opens the read transaction that shows it. A generation that
     /// could not be written stays readable, and the member must stop: what follows could not be stored either.
     public func run() throws(BackendError) { try run { _ in } }
@@ -37,12 +44,14 @@ public final class CommitJob: Sendable {
             let transaction = try database.beginWrite()
             do throws(BoltError) {
                 try generation.write(to: transaction)
-                if !offered.isEmpty {
+                if hasDrops {
                     guard let bucket = try transaction.bucket(BackendBucket.key.name) else {
                         throw .missing(offered[0])
                     }
                     bucket.fillPercent = FrozenGeneration.sequentialFillPercent
+                    let before = bucket.unfoldedLeaves.kept
                     takenDrops.store(try budget.spend(on: offered, in: bucket), ordering: .releasing)
+                    moved.store(max(0, bucket.unfoldedLeaves.kept - before), ordering: .releasing)
                 }
             } catch {
                 transaction.rollback()

@@ -26,31 +26,6 @@ package struct DropLimits: Sendable {
     }
 }
 
-/// How much drops have grown the file since the oldest reader became that. It keeps the pages that they free, so a
-/// compaction beside it copies all that it moves. A pause lets a slow list give up its view.
-struct DropGrowth {
-    /// Two seconds at most with the default batch interval. A snapshot keeps its view, and writes may wait for the compaction.
-    private static let maximumPauses = 20
-
-    private var pauses = 0
-    private var reader: UInt64?
-    private var bytes = 0
-
-    init(reader: UInt64? = nil) { self.reader = reader }
-
-    mutating func note(_ grown: Int, oldestRead: UInt64?) {
-        if oldestRead != reader { self = DropGrowth(reader: oldestRead) }
-        bytes += max(0, grown)
-    }
-
-    mutating func notePause() { pauses += 1 }
-
-    /// The reader of the last state has ended by the next commit, and so delays nothing.
-    func exceeds(_ share: Int, oldestRead: @autoclosure () -> UInt64?) -> Bool {
-        pauses < Self.maximumPauses && bytes >= 2 * share && reader != nil && oldestRead() == reader
-    }
-}
-
 /// The bytes that the drops of one commit may cost.
 struct DropBudget: Sendable {
     /// The reads of so many drops overlap.

@@ -51,6 +51,7 @@ public final class Database: @unchecked Sendable {
         var isClosed = false
         var refusal: String?
         var freeCount: UInt64
+        var heldCount: UInt64 = 0
     }
 
     /// Opens the file at `path` and takes its lock. An absent or empty file is created with an empty root bucket.
@@ -237,6 +238,9 @@ public final class Database: @unchecked Sendable {
     /// The state of the oldest open read transaction. Its pages are not used again before it ends.
     package var oldestRead: UInt64? { shared.withLock { $0.readers.keys.min() } }
 
+    /// The bytes of freed pages that cannot be used again yet, as of the last commit.
+    package var sizeKeptForReaders: Int { shared.withLock { Int($0.heldCount) * $0.meta.pageSize } }
+
     /// The newest committed state. Never waits for the writer. Throws `closed`.
     public func beginRead() throws(BoltError) -> ReadTransaction {
         try shared.withLock { (shared) throws(BoltError) in
@@ -294,7 +298,7 @@ public final class Database: @unchecked Sendable {
             freePages.commit(transaction: meta.transaction, olderReaders: hasOlderReaders)
             shared.meta = meta
             shared.space = space
-            shared.freeCount = freePages.freeCount
+            (shared.freeCount, shared.heldCount) = (freePages.freeCount, freePages.heldCount)
             shared.hasWriter = false
         }
         arena.reset()

@@ -18,7 +18,7 @@ struct FreePages {
     private var recent: [FreedRun] = []
     /// Runs held back, each under one open reader that may read them.
     private var held: [UInt64: [FreedRun]] = [:]
-    private var heldCount: UInt64 = 0
+    private(set) var heldCount: UInt64 = 0
     /// The transactions that took pages, by first page, for those that an open reader may be older than.
     private var takenBy: [UInt64: UInt64] = [:]
     private var takenLog: [(transaction: UInt64, starts: [UInt64])] = []
