@@ -94,6 +94,25 @@ def test_a_compaction_ends_beside_a_stalled_reader(cluster_with, method, later):
         assert reader.read_all() > 5_000 * VALUE
 
 
+def test_a_compaction_waits_for_a_snapshot_rather_than_fill_the_quota(cluster_with):
+    (member,) = cluster_with(OURS, quota_backend_bytes=24 << 20, backend_batch_interval="5ms").members
+    write(member, range(16_000), size=900)
+    write(member, range(0, 16_000, 4), size=1)
+    with ThreadPoolExecutor(1) as pool, contextlib.closing(SlowReader(member, b"/etcdserverpb.Maintenance/Snapshot")) as reader:
+        wait_until(lambda: len(reader.socket.recv(2_000, socket.MSG_PEEK)) == 2_000, "the response to begin")
+        room = (24 << 20) - member.ask("Maintenance.Status").dbSizeInUse
+        compaction = pool.submit(compact, member)
+        wait_until(lambda: member.ask("Maintenance.Status").dbSizeInUse > (24 << 20) - room * 2 / 3, "the compaction to take room")
+        for _ in range(100):
+            member.put("meanwhile")
+            # It is answered after a commit.
+            member.ask("Maintenance.Hash")
+        assert not compaction.done()
+        assert reader.read_all() > 16_000 * 900
+        assert compaction.result() < 24 << 20
+    assert not member.ask("Maintenance.Alarm").alarms
+
+
 @pytest.mark.parametrize("method", ["KV/Range", "KV/RangeStream"])
 def test_a_stalled_reader_gets_more_than_a_stream_may_queue_although_its_revision_is_compacted(cluster_with, method):
     (member,) = cluster_with(OURS).members
@@ -179,6 +198,27 @@ def test_lists_of_keys_read_no_values(cluster_with, options):
     for pair in whole:
         pair.ClearField("value")
     assert list(listed) == list(whole)
+
+
+WIDE = {
+    "revisions": lambda keys: {
+        "compare": [{"key": key, "target": "MOD", "result": "GREATER"} for key in keys],
+        "success": [{"request_put": {"key": b"x"}}]},
+    "values": lambda keys: {
+        "compare": [{"key": key, "target": "VALUE", "result": "GREATER"} for key in keys],
+        "success": [{"request_put": {"key": b"x"}}]},
+    "gets": lambda keys: {"success": [{"request_range": {"key": key}} for key in keys]},
+    "puts": lambda keys: {"success": [{"request_put": {"key": key, "prev_kv": True}} for key in keys]},
+    "deletes": lambda keys: {"success": [{"request_delete_range": {"key": key, "prev_kv": True}} for key in keys]},
+}
+
+
+def test_transactions_of_any_width_are_served(cluster_with):
+    """Work that grew with the square of the width would outlast each call."""
+    (member,) = cluster_with(OURS, max_txn_ops=60_000, unsafe_no_fsync=True).members
+    write(member, range(60_000), size=1)
+    for name, make in WIDE.items():
+        assert member.client.call("KV.Txn", **make([b"k%06d" % key for key in range(60_000)]), timeout=30).succeeded, name
 
 
 def if_modified(key: bytes, result: str, **branches) -> tuple[str, dict]:

@@ -28,7 +28,7 @@ extension MemberProcess {
                 var counts = OperationCounts()
                 return reply(.success(try TxnQuery.run(request, on: view, header: header, counts: &counts)))
             }
-            prepare(try ReadAnswer(request, on: view, header: header), reply)
+            prepare(ReadAnswer(request, on: view, header: header), reply)
         }
     }
 
@@ -77,6 +77,8 @@ extension MemberProcess {
             if answer.measuringWaitsForDisk { _ = answer.move(to: core.applier.store.publisher.latest()) }
             afterStep { [self] in prepare(answer, reply) }
         } catch {
+            // A transaction's revisions are checked after its comparisons. Its client judges the refusal.
+            if error == .compacted || error == .futureRevision { return reply(.failure(error)) }
             fail(error, reply)
         }
     }

@@ -14,7 +14,7 @@ package final class ChunkedRange: @unchecked Sendable {
     static let pairsPerStep = 8_192
 
     /// As many uncached pairs are asked of the disk together.
-    private static let pairsPerFetch = 16
+    static let pairsPerFetch = 16
 
     private let request: RangeRequest
     private var view: StoreView
@@ -55,8 +55,14 @@ package final class ChunkedRange: @unchecked Sendable {
         var version: Int64
         /// The size of the pair as a field of the response.
         var size: Int
-        /// The value's first bytes, when pairs are sorted by value. If values are omitted, the offset in ``fields``.
-        var prefix: UInt64
+        /// The value's first bytes, when pairs are sorted by value.
+        var prefix: UInt64 = 0
+
+        /// Its place in ``fields``, if values are omitted. Nothing is sorted by value then, so the two share their memory.
+        var offset: Int {
+            get { Int(prefix) }
+            set { prefix = UInt64(newValue) }
+        }
     }
 
     /// Throws when the store refuses the range, for example because its revision is compacted.
@@ -180,22 +186,22 @@ package final class ChunkedRange: @unchecked Sendable {
 
     private func candidate(_ key: RawKey) throws(EtcdError) -> Candidate {
         let revision = Revision(main: key.modRevision, sub: key.subRevision)
-        var prefix: UInt64 = 0
+        var found = Candidate(revision: revision, createRevision: key.createRevision, version: key.version, size: 0)
         if request.omitsValues {
-            prefix = UInt64(fields.bytes.count)
+            found.offset = fields.bytes.count
             let pair = Self.withoutValue(key, lease: key.hasLease ? try lease(of: key) : 0)
             fields.delimiter(2, length: pair.encodedSizeWithoutValue)
             pair.encodeWithoutValue(into: &fields)
         } else if request.sortTarget == .value {
             try withKeyValue(revision, near: &place) { stored in
                 guard let value = try? KeyValueView(stored).value else { return }
-                for index in 0..<8 { prefix = prefix << 8 | (index < value.count ? UInt64(value[index]) : 0) }
+                for index in 0..<8 {
+                    found.prefix = found.prefix << 8 | (index < value.count ? UInt64(value[index]) : 0)
+                }
             }
         }
-        return Candidate(
-            revision: revision, createRevision: key.createRevision, version: key.version,
-            size: request.omitsValues ? fields.bytes.count - Int(prefix) : try size(key),
-            prefix: prefix)
+        found.size = request.omitsValues ? fields.bytes.count - found.offset : try size(key)
+        return found
     }
 
     /// Whether the next `limit` bytes of pairs of `ranges` need ``DiskReads/many``. The beginning of a range says nothing about its end.
@@ -299,7 +305,7 @@ package final class ChunkedRange: @unchecked Sendable {
     // MARK: Pairs
 
     private func copyField(of candidate: Candidate, to writer: inout WireWriter) {
-        writer.bytes += fields.bytes[Int(candidate.prefix)...].prefix(candidate.size)
+        writer.bytes += fields.bytes[candidate.offset...].prefix(candidate.size)
     }
 
     private func append(_ stored: UnsafeRawBufferPointer, to chunk: inout WireWriter) {
@@ -383,7 +389,7 @@ package final class ChunkedRange: @unchecked Sendable {
             var kept = WireWriter()
             for place in found.indices {
                 copyField(of: found[place], to: &kept)
-                found[place].prefix = UInt64(kept.bytes.count - found[place].size)
+                found[place].offset = kept.bytes.count - found[place].size
             }
             fields = kept
         }

@@ -42,10 +42,8 @@ package enum DiskReads: Sendable {
 
         mutating func add(_ request: TxnRequest) {
             for comparison in request.compare where comparison.holds(byIndexOf: view) == nil {
-                // Unlike a range, a comparison cannot change threads when it comes to pairs that were not asked about.
-                let end = comparison.rangeEnd.isEmpty ? nil : comparison.rangeEnd
-                let count = try? view.range(key: comparison.key, end: end, countOnly: true) { _ in }.count
-                missing += max(0, (count ?? 0) - unasked)
+                // What was not asked about must not be read on an event loop.
+                if unasked == 0 { missing = max(missing, 1) }
                 add(comparison.key, comparison.rangeEnd)
             }
             for operation in request.success + request.failure {

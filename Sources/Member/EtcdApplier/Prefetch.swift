@@ -14,18 +14,18 @@ package struct Prefetch: Sendable {
     }
 
     private enum Step {
-        case run(RequestOp)
+        case run(ArraySlice<RequestOp>)
         /// What is left of a range.
         case read(RangeRequest, limit: Int)
-        /// With the comparisons that are left.
-        case decide(TxnRequest)
-        /// The first of them needs these pairs, and those from `rest` on.
-        case compare(TxnRequest, [Pair], rest: [UInt8]?)
+        /// From this comparison on, and from a later key than its first.
+        case decide(TxnRequest, next: Int, from: [UInt8]? = nil)
+        /// The last batch had the pairs of this part of it.
+        case compare(TxnRequest, next: Int, part: Compare, rest: [UInt8]?)
         case written(key: [UInt8], end: [UInt8])
     }
 
     /// As many reads as a list overlaps, or a few of the disk's requests.
-    private static let batch = (pairs: 16, bytes: 256 << 10)
+    private static let batch = (pairs: ChunkedRange.pairsPerFetch, bytes: 256 << 10)
     /// What an event loop looks at: a fraction of a millisecond.
     private static let judged = (pairs: DiskReads.pairsAsked, bytes: 2 << 20)
 
@@ -34,7 +34,7 @@ package struct Prefetch: Sendable {
     /// Later operations do not find these ranges in the file.
     private var written: [(key: [UInt8], end: [UInt8])] = []
 
-    package init(_ write: RequestOp) { steps = [.run(write)] }
+    package init(_ write: RequestOp) { steps = [.run([write])] }
 
     /// False if all is found cached, in the time that an event loop has. Does not wait for the disk.
     package func isNeeded(on view: StoreView) -> Bool {
@@ -62,7 +62,9 @@ package struct Prefetch: Sendable {
     package mutating func nextBatch(on view: StoreView) -> [Pair]? {
         while let step = steps.popLast() {
             switch step {
-            case .run(let operation): plan(operation)
+            case .run(let operations):
+                if operations.count > 1 { steps.append(.run(operations.dropFirst())) }
+                if let first = operations.first { plan(first) }
             case .written(let key, let end): written.append((key, end))
             case .read(var range, var limit):
                 let (pairs, rest) = Self.batch(of: range, &limit, without: range.revision > 0 ? [] : written, view)
@@ -71,30 +73,26 @@ package struct Prefetch: Sendable {
                     steps.append(.read(range, limit: limit))
                 }
                 return pairs
-            case .decide(let txn):
-                guard let comparison = txn.compare.first else {
-                    steps += txn.success.reversed().map(Step.run)
+            case .decide(let txn, let next, let key):
+                guard var part = txn.compare.dropFirst(next).first else {
+                    steps.append(.run(txn.success[...]))
                     continue
                 }
-                if let holds = comparison.holds(byIndexOf: view) {
-                    follow(txn, holds)
+                if let holds = part.holds(byIndexOf: view) {
+                    follow(txn, next, holds: holds)
                     continue
                 }
                 var limit = Int.max
-                let range = RangeRequest(key: comparison.key, rangeEnd: comparison.rangeEnd)
-                let (pairs, rest) = Self.batch(of: range, &limit, without: [], view)
-                steps.append(.compare(txn, pairs, rest: rest))
-                return pairs
-            case .compare(var txn, let pairs, let rest):
-                var part = txn.compare[0]
+                if let key { part.key = key }
+                let (pairs, rest) = Self.batch(
+                    of: RangeRequest(key: part.key, rangeEnd: part.rangeEnd), &limit, without: [], view)
                 if let last = pairs.last, !part.rangeEnd.isEmpty { part.rangeEnd = last.key + [0] }
-                let holds = TxnExecution(TxnRequest(compare: [part]), on: view).branches == [true]
-                if holds, let rest {
-                    txn.compare[0].key = rest
-                    steps.append(.decide(txn))
-                } else {
-                    follow(txn, holds)
-                }
+                steps.append(.compare(txn, next: next, part: part, rest: rest))
+                return pairs
+            case .compare(let txn, let next, let part, let rest):
+                follow(
+                    txn, next, holds: TxnExecution(TxnRequest(compare: [part]), on: view).branches == [true], rest: rest
+                )
             }
         }
         return nil
@@ -106,21 +104,20 @@ package struct Prefetch: Sendable {
             steps.append(.read(range, limit: range.readLimit > 0 ? range.readLimit : .max))
         case .put(let put): plan(writing: put.key, [], reads: put.prevKV || put.keepsPart)
         case .deleteRange(let deletion): plan(writing: deletion.key, deletion.rangeEnd, reads: deletion.prevKV)
-        case .txn(let txn): steps.append(.decide(txn))
+        case .txn(let txn): steps.append(.decide(txn, next: 0))
         case .none, .range: break
         }
     }
 
     private mutating func plan(writing key: [UInt8], _ end: [UInt8], reads: Bool) {
-        if !steps.isEmpty { steps.append(.written(key: key, end: end)) }
+        if !steps.isEmpty, written.count < ResponseSize.searchedWrites { steps.append(.written(key: key, end: end)) }
         if reads { steps.append(.read(RangeRequest(key: key, rangeEnd: end), limit: .max)) }
     }
 
-    /// Goes on after the first comparison.
-    private mutating func follow(_ txn: consuming TxnRequest, _ holds: Bool) {
-        guard holds else { return steps += txn.failure.reversed().map(Step.run) }
-        txn.compare.removeFirst()
-        steps.append(.decide(txn))
+    /// Goes on after a comparison, or with its `rest`.
+    private mutating func follow(_ txn: TxnRequest, _ comparison: Int, holds: Bool, rest: [UInt8]? = nil) {
+        let next = rest == nil ? comparison + 1 : comparison
+        steps.append(holds ? .decide(txn, next: next, from: rest) : .run(txn.failure[...]))
     }
 
     private static func batch(

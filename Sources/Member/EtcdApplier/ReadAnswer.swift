@@ -26,10 +26,15 @@ package final class ReadAnswer: @unchecked Sendable {
     }
 
     private let header: ResponseHeader
-    private let layout: Layout
+    /// Until the branches of a transaction are chosen.
+    private var comparisons: ReadComparisons?
+    private var layout = Layout.txn(Transaction(succeeded: false))
     /// The ranges that are not measured yet, the next one last.
     private var unmeasured: [ChunkedRange] = []
-    private let ranges: [ChunkedRange]
+    private var ranges: [ChunkedRange] = []
+    /// Over all ranges, of which there may be too many to ask at each step.
+    private var longestPair = 0
+    private var mostHeldBytes = 0
     private var parts: [Part] = []
     private var nextPart = 0
     /// What a transaction reads, for metrics.
@@ -44,23 +49,29 @@ package final class ReadAnswer: @unchecked Sendable {
         let range = try ChunkedRange(request, on: view)
         self.header = header.at(view.currentRevision)
         layout = .range(range)
-        ranges = [range]
-        unmeasured = ranges
+        beginMeasuring([range])
     }
 
-    /// The response to `request`, which only reads; see ``init(_:on:header:)-(RangeRequest,_,_)``.
-    package init(_ request: TxnRequest, on view: StoreView, header: ResponseHeader) throws(EtcdError) {
-        var execution = TxnExecution(request, on: view)
-        try execution.check(request, on: view) { _ in true }
-        counts.ranges = execution.takeReads()
+    /// The response to `request`, which only reads. ``prepare()`` throws when the store refuses it.
+    package init(_ request: TxnRequest, on view: StoreView, header: ResponseHeader) {
+        self.header = header.at(view.currentRevision)
+        comparisons = ReadComparisons(request, on: view)
+    }
+
+    private func beginMeasuring(after made: ReadComparisons) throws(EtcdError) {
+        var execution = made.execution
+        try execution.check(made.request, on: made.view) { _ in true }
         var ranges: [ChunkedRange] = []
         var branches = execution.branches[...]
-        layout = .txn(try Self.transaction(request, &branches, on: view, &ranges))
-        self.header = header.at(view.currentRevision)
-        self.ranges = ranges
-        unmeasured = ranges.reversed()
-        counts.ranges += ranges.count
+        layout = .txn(try Self.transaction(made.request, &branches, on: made.view, &ranges))
+        beginMeasuring(ranges)
+        counts.ranges = execution.takeReads() + ranges.count
         counts.endTransaction(from: OperationCounts())
+    }
+
+    private func beginMeasuring(_ ranges: [ChunkedRange]) {
+        (self.ranges, unmeasured) = (ranges, ranges.reversed())
+        mostHeldBytes = ranges.reduce(0) { $0 + $1.mostHeldBytes }
     }
 
     private static func transaction(
@@ -88,15 +99,21 @@ package final class ReadAnswer: @unchecked Sendable {
 
     /// The memory that the response takes while it is written in chunks of `limit` bytes, as far as it is measured.
     package func neededBytes(inChunksOf limit: Int) -> Int {
-        let chunk = ranges.reduce(limit) { max($0, $1.longestPair) }
-        return ranges.reduce(unmeasured.isEmpty ? min(chunk, length) : chunk) { $0 + $1.mostHeldBytes }
+        let chunk = max(limit, longestPair)
+        return (parts.isEmpty ? chunk : min(chunk, length)) + mostHeldBytes
     }
 
     /// Measures for a few milliseconds. Returns true when the length is known.
     package func prepare() throws(EtcdError) -> Bool { try prepare(pairs: ChunkedRange.pairsPerStep) }
 
     package func prepare(pairs: Int) throws(EtcdError) -> Bool {
-        if let range = unmeasured.last, try range.prepare(pairs: pairs) { unmeasured.removeLast() }
+        if comparisons?.step(pairs: pairs) == false { return false }
+        if let made = comparisons.take() { try beginMeasuring(after: made) }
+        if let range = unmeasured.last {
+            mostHeldBytes -= range.mostHeldBytes
+            if try range.prepare(pairs: pairs) { unmeasured.removeLast() }
+            (mostHeldBytes, longestPair) = (mostHeldBytes + range.mostHeldBytes, max(longestPair, range.longestPair))
+        }
         guard unmeasured.isEmpty else { return false }
         lay(layout, header)
         length = parts.reduce(0) { sum, part in
@@ -110,7 +127,9 @@ package final class ReadAnswer: @unchecked Sendable {
     }
 
     /// See ``ChunkedRange/measuringWaitsForDisk``.
-    package var measuringWaitsForDisk: Bool { unmeasured.last?.measuringWaitsForDisk ?? false }
+    package var measuringWaitsForDisk: Bool {
+        comparisons?.waitsForDisk ?? unmeasured.last?.measuringWaitsForDisk ?? false
+    }
 
     /// The next bytes: about `limit` of them, a single pair that is longer, or what is left. Throws when the store
     /// turns out to be damaged; the response cannot be completed then.
@@ -132,7 +151,7 @@ package final class ReadAnswer: @unchecked Sendable {
     }
 
     /// See ``ChunkedRange/move(to:)``.
-    package func move(to newer: StoreView) -> Bool { ranges.allSatisfy { $0.move(to: newer) } }
+    package func move(to newer: StoreView) -> Bool { comparisons == nil && ranges.allSatisfy { $0.move(to: newer) } }
 
     /// Whether the next chunk of `limit` bytes needs ``DiskReads/many``.
     package func waitsForDisk(inNext limit: Int) -> Bool {
@@ -148,7 +167,7 @@ package final class ReadAnswer: @unchecked Sendable {
         let pairs = ranges.reduce(0) { $0 + $1.unwrittenPairs }
         let step = max(1, unwritten * Self.pairsPerDiskStep / max(1, pairs))
         chunk += try nextChunk(min(step, max(1, limit - chunk.count)))
-        return unwritten == 0 || ranges.contains { chunk.count + $0.longestPair >= limit }
+        return unwritten == 0 || chunk.count + longestPair >= limit
     }
 
     // MARK: Layout

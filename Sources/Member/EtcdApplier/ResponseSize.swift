@@ -10,11 +10,15 @@ package struct ResponseSize {
     /// The revisions, version and lease of a pair, with their tags, and those of key and value, at most.
     private static let fields = 56
 
+    /// So many earlier writes are searched for an operation: the default of `--max-txn-ops`. More would take quadratic time.
+    static let searchedWrites = 128
+
     private let view: StoreView
     /// How many more pairs may be looked at.
     private var steps: Int
     /// The puts of the transaction so far, which its later operations may read.
     private var written: [(key: [UInt8], bytes: Int)] = []
+    private var writtenBytes = (largest: 0, sum: 0)
 
     /// - Parameter pairs: how many pairs a measurement may look at; beyond that, it returns nil.
     package init(on view: StoreView, pairs: Int = .max) {
@@ -38,7 +42,7 @@ package struct ResponseSize {
     package mutating func of(_ request: TxnRequest) -> Int? {
         let before = written.count
         guard let success = of(request.success) else { return nil }
-        let ofSuccess = written[before...]
+        let ofSuccess = Array(written[before...])
         written.removeSubrange(before...)
         guard let failure = of(request.failure) else { return nil }
         written += ofSuccess
@@ -61,7 +65,9 @@ package struct ResponseSize {
             guard let bytes = of(operation) else { return nil }
             sum += bytes
             if case .put(let put) = operation {
-                written.append((put.key, put.key.count + put.value.count + Self.fields + Self.framing))
+                let bytes = put.key.count + put.value.count + Self.fields + Self.framing
+                written.append((put.key, bytes))
+                writtenBytes = (max(writtenBytes.largest, bytes), writtenBytes.sum + bytes)
             }
         }
         return sum
@@ -82,6 +88,9 @@ package struct ResponseSize {
         self.steps = steps
         guard steps >= 0 else { return nil }
         if count > limit { sum = min(sum, limit * largest) }
+        guard written.count <= Self.searchedWrites else {
+            return sum + (end.isEmpty ? writtenBytes.largest : writtenBytes.sum)
+        }
         for put in written where Self.range(key, end, contains: put.key) { sum += put.bytes }
         return sum
     }

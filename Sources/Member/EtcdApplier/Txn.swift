@@ -92,6 +92,13 @@ struct TxnExecution {
         return true
     }
 
+    /// What is left of the comparison that ``decide(on:_:)`` continues with.
+    var nextComparison: Compare? {
+        guard var next = undecided.last?.compare.dropFirst(comparison).first else { return nil }
+        if let nextKey { next.key = nextKey }
+        return next
+    }
+
     /// Whether the comparison holds; nil when the budget runs out before that is known.
     private mutating func holds(
         _ comparison: Compare, on source: some RangeSource, _ budget: inout Int

@@ -101,6 +101,27 @@ import Testing
         #expect(keys == places.map { Self.keys[$0] })
     }
 
+    @Test(arguments: [1, 300])
+    func aPrefetchLooksBeyondCachedPairsAndKeepsNoView(cached: Int) throws {
+        for number in 0..<cached {
+            store.begin()
+            _ = store.put(key: Array("j\(number)".utf8), value: [], lease: 0)
+            _ = store.end()
+        }
+        var words = Words("delete j end=l prev")
+        var prefetch = Prefetch(words.operation())
+        #expect(prefetch.isNeeded(on: store.publish()))
+        var open: Set<Int> = []
+        while prefetch.readBatch(from: store.publish()) {
+            store.backend.put(.meta, [1], [])
+            try store.backend.commitNow()
+            store.publish()
+            open.insert(store.backend.openReadTransactions)
+        }
+        // The backend's, and that of this suite's view.
+        #expect(open == [2])
+    }
+
     @Test func aListWaitsOftenAndAGetOnce() throws {
         let key = try #require(keys(that: false).first)
         #expect(judge("get \(key)") == .few)
@@ -139,9 +160,20 @@ import Testing
     @Test(arguments: [("sort=value order=ascend", true), ("sort=mod order=ascend", false), ("keys", false)])
     func measuringTellsBeforeItWaits(options: String, waits: Bool) throws {
         var words = Words("get k end=l \(options)")
-        let answer = try ReadAnswer(TxnRequest(success: [words.operation()]), on: view, header: ResponseHeader())
+        let answer = ReadAnswer(TxnRequest(success: [words.operation()]), on: view, header: ResponseHeader())
         #expect(try answer.prepare() != waits)
         #expect(answer.measuringWaitsForDisk == waits)
+    }
+
+    @Test func comparisonsOfUncachedPairsAreMadeInSteps() throws {
+        var words = Words("txn if value of k to l != v then get x")
+        let answer = ReadAnswer(TxnRequest(success: [words.operation()]), on: view, header: ResponseHeader())
+        var steps = 1
+        while try !answer.prepare() {
+            #expect(answer.measuringWaitsForDisk)
+            steps += 1
+        }
+        #expect(steps > keys(that: false).count / 16)
     }
 
     @Test func onlyWhatIsCachedIsRememberedAndOnlyForAPeriod() {

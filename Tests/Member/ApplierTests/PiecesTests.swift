@@ -97,7 +97,7 @@ import Testing
         let whole = try TxnQuery.run(request, on: view, header: Self.header, counts: &counts)
         #expect(whole.count > 10_000_000)
         for size in [100_000, 500_000] {
-            let answer = try ReadAnswer(request, on: view, header: Self.header)
+            let answer = ReadAnswer(request, on: view, header: Self.header)
             #expect(try Pieces.joined(answer, size) == whole)
         }
     }

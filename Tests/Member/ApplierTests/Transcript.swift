@@ -207,7 +207,7 @@ struct Transcript {
             if TxnQuery.isReadOnly(request), let logged {
                 let header = ResponseHeader(clusterID: Self.cluster, memberID: Self.member, raftTerm: 2)
                 Pieces.expect(logged) { () throws(EtcdError) in
-                    try ReadAnswer(request, on: view, header: header)
+                    ReadAnswer(request, on: view, header: header)
                 }
             }
         case .range(let request): try range(request)

@@ -293,7 +293,7 @@ final class KeyValueService: Sendable {
                     },
                     observing: { [reads] in reads.noteTransaction(request, arrival: arrival, $0) }
                 ) { view throws(EtcdError) in
-                    try ReadAnswer(request, on: view, header: header)
+                    ReadAnswer(request, on: view, header: header)
                 }
             }
         }
