@@ -181,7 +181,6 @@ extension Applier {
         var writer = WireWriter()
         KeyValueResponse.encodeHeaderOnly(header(), into: &writer)
         guard request.physical else { return .message(writer.bytes) }
-        store.backend.dropsAreAwaited = true
         return .whenCompacted(revision: request.revision, message: writer.bytes)
     }
 }

@@ -78,8 +78,6 @@ public final class Backend {
     /// Compacted changes, in ascending order, of which each commit removes as many as ``dropLimits`` allow.
     package private(set) var offeredDrops: [RevisionKey] = []
     package var dropLimits = DropLimits()
-    /// Whether a client or the next compaction waits for them, so that they do not wait long for a reader.
-    package var dropsAreAwaited = false
     /// Whether NOSPACE is raised: all writes wait for them, and no room is left to save.
     package var isOutOfSpace = false
     private var dropGrowth = DropGrowth()
@@ -343,9 +341,10 @@ public final class Backend {
     package var dropsWaitForReader: Bool { dropPace != .full }
 
     private var dropPace: DropGrowth.Pace {
-        dropGrowth.pace(
+        guard !isOutOfSpace else { return .full }
+        return dropGrowth.pace(
             readers: (database.oldestRead, database.sizeKeptForReaders), share: dropShare,
-            room: isOutOfSpace ? 0 : max(0, dropLimits.quota) - sizeInUse, isAwaited: dropsAreAwaited || isOutOfSpace)
+            room: max(0, dropLimits.quota) - sizeInUse)
     }
 
     private var dropShare: Int { dropLimits.share(fileSize: fileSize, sizeInUse: sizeInUse) }

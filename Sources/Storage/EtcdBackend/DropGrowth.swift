@@ -7,7 +7,8 @@ struct DropGrowth {
         case stopped
     }
 
-    /// How many commits a reader gets to give up its view while somebody waits for the compaction: two seconds by default.
+    /// How many commits a reader gets to give up its view: two seconds by default. A longer pause would let the next reader keep
+    /// the garbage too, and leave new writes without free pages.
     private static let maximumPauses = 20
     /// Drops stop when they have taken so many times the room that is left under the quota. That rest is for new writes.
     private static let takenPerLeft = 3
@@ -29,13 +30,13 @@ struct DropGrowth {
     /// - Parameters:
     ///   - readers: the oldest one's state, and the bytes of freed pages that they keep.
     ///   - room: the bytes under the quota that are not in use. Without any, stopping saves nothing.
-    func pace(readers: (oldest: UInt64?, kept: Int), share: Int, room: Int, isAwaited: Bool) -> Pace {
+    func pace(readers: (oldest: UInt64?, kept: Int), share: Int, room: Int) -> Pace {
         let later = commits(after: readers.oldest)
         // A reader of the state before the last is usual, and ends in a moment.
         guard later.count > 1, let first = later.first else { return .full }
         let taken = min(moved - first.movedBefore, readers.kept)
         if room > 0, taken / Self.takenPerLeft >= room { return .stopped }
-        return taken < 2 * share || isAwaited && pauses >= Self.maximumPauses ? .full : .withWrites
+        return taken < 2 * share || pauses >= Self.maximumPauses ? .full : .withWrites
     }
 
     private func commits(after read: UInt64?) -> ArraySlice<(transaction: UInt64, movedBefore: Int)> {

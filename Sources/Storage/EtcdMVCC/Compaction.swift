@@ -41,7 +41,6 @@ extension Store {
         backend.put(.meta, MetaKey.scheduledCompactRevision, RevisionKey(main: revision, sub: 0).bytes)
         if let compaction {
             compaction.following = revision
-            backend.dropsAreAwaited = true
         } else {
             compaction = CompactionProgress(revision: revision)
         }
@@ -122,6 +121,5 @@ extension Store {
         backend.put(.meta, MetaKey.finishedCompactRevision, RevisionKey(main: compaction.revision, sub: 0).bytes)
         (finishedCompaction, walkedCompaction) = (compaction.revision, compaction.revision)
         self.compaction = compaction.following.map { CompactionProgress(revision: $0) }
-        if self.compaction == nil { backend.dropsAreAwaited = false }
     }
 }

@@ -20,14 +20,13 @@ import Testing
             (0, 150, 100, .full),
         ] as [(UInt64?, Int, Int, DropGrowth.Pace)])
     func pace(reader: UInt64?, kept: Int, room: Int, expected: DropGrowth.Pace) {
-        #expect(growth.pace(readers: (reader, kept), share: 100, room: room, isAwaited: false) == expected)
+        #expect(growth.pace(readers: (reader, kept), share: 100, room: room) == expected)
     }
 
-    @Test mutating func anAwaitedCompactionGoesOnAfterAWhileButNotIntoTheQuota() {
-        #expect(growth.pace(readers: (0, 1_000), share: 100, room: 1_000, isAwaited: true) == .withWrites)
+    @Test mutating func aCompactionGoesOnAfterAWhileButNotIntoTheQuota() {
+        #expect(growth.pace(readers: (0, 1_000), share: 100, room: 1_000) == .withWrites)
         for _ in 0..<20 { growth.notePause() }
-        #expect(growth.pace(readers: (0, 1_000), share: 100, room: 1_000, isAwaited: true) == .full)
-        #expect(growth.pace(readers: (0, 1_000), share: 100, room: 1_000, isAwaited: false) == .withWrites)
-        #expect(growth.pace(readers: (0, 1_000), share: 100, room: 300, isAwaited: true) == .stopped)
+        #expect(growth.pace(readers: (0, 1_000), share: 100, room: 1_000) == .full)
+        #expect(growth.pace(readers: (0, 1_000), share: 100, room: 300) == .stopped)
     }
 }
