@@ -28,6 +28,8 @@ package struct Prefetch: Sendable {
     private static let batch = (pairs: ChunkedRange.pairsPerFetch, bytes: 256 << 10)
     /// What an event loop looks at: a fraction of a millisecond.
     private static let judged = (pairs: DiskReads.pairsAsked, bytes: 2 << 20)
+    /// The default of `--max-txn-ops`. Each pair is compared with all of them, and forgetting one only costs a needless read.
+    private static let maximumWritten = 128
 
     /// The next one last.
     private var steps: [Step]
@@ -110,7 +112,7 @@ package struct Prefetch: Sendable {
     }
 
     private mutating func plan(writing key: [UInt8], _ end: [UInt8], reads: Bool) {
-        if !steps.isEmpty, written.count < ResponseSize.searchedWrites { steps.append(.written(key: key, end: end)) }
+        if !steps.isEmpty, written.count < Self.maximumWritten { steps.append(.written(key: key, end: end)) }
         if reads { steps.append(.read(RangeRequest(key: key, rangeEnd: end), limit: .max)) }
     }
 
@@ -118,6 +120,11 @@ package struct Prefetch: Sendable {
     private mutating func follow(_ txn: TxnRequest, _ comparison: Int, holds: Bool, rest: [UInt8]? = nil) {
         let next = rest == nil ? comparison + 1 : comparison
         steps.append(holds ? .decide(txn, next: next, from: rest) : .run(txn.failure[...]))
+    }
+
+    private static func range(_ key: [UInt8], _ end: [UInt8], contains other: [UInt8]) -> Bool {
+        if end.isEmpty { return other == key }
+        return !other.lexicographicallyPrecedes(key) && (end == [0] || other.lexicographicallyPrecedes(end))
     }
 
     private static func batch(
@@ -133,7 +140,7 @@ package struct Prefetch: Sendable {
                 return false
             }
             left.pairs -= 1
-            if written.contains(where: { ResponseSize.range($0.key, $0.end, contains: key) }) { return true }
+            if written.contains(where: { Self.range($0.key, $0.end, contains: key) }) { return true }
             if pair.hasLease || !range.omitsValues {
                 pairs.append(
                     Pair(key: key, revision: revision, bytes: pair.encodedCount, isCached: view.isCached(pair)))

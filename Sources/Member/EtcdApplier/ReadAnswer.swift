@@ -35,6 +35,7 @@ package final class ReadAnswer: @unchecked Sendable {
     /// Over all ranges, of which there may be too many to ask at each step.
     private var longestPair = 0
     private var mostHeldBytes = 0
+    private var unwrittenPairs = 0
     private var parts: [Part] = []
     private var nextPart = 0
     /// What a transaction reads, for metrics.
@@ -122,7 +123,7 @@ package final class ReadAnswer: @unchecked Sendable {
             case .pairs(let range): sum + range.length
             }
         }
-        unwritten = length
+        (unwritten, unwrittenPairs) = (length, ranges.reduce(0) { $0 + $1.unwrittenPairs })
         return true
     }
 
@@ -138,7 +139,10 @@ package final class ReadAnswer: @unchecked Sendable {
         parts: while writer.bytes.count < limit, nextPart < parts.count {
             switch parts[nextPart] {
             case .bytes(let bytes): writer.bytes += bytes
-            case .pairs(let range): if try range.write(to: &writer, until: limit) { break parts }
+            case .pairs(let range):
+                unwrittenPairs -= range.unwrittenPairs
+                defer { unwrittenPairs += range.unwrittenPairs }
+                if try range.write(to: &writer, until: limit) { break parts }
             }
             nextPart += 1
         }
@@ -164,8 +168,7 @@ package final class ReadAnswer: @unchecked Sendable {
     /// Continues `chunk` by as much as one visit to the disk brings. Returns true when it is complete: it has about `limit`
     /// bytes, or all that was left.
     package func extend(_ chunk: inout [UInt8], until limit: Int) throws(EtcdError) -> Bool {
-        let pairs = ranges.reduce(0) { $0 + $1.unwrittenPairs }
-        let step = max(1, unwritten * Self.pairsPerDiskStep / max(1, pairs))
+        let step = max(1, unwritten * Self.pairsPerDiskStep / max(1, unwrittenPairs))
         chunk += try nextChunk(min(step, max(1, limit - chunk.count)))
         return unwritten == 0 || chunk.count + longestPair >= limit
     }

@@ -10,15 +10,11 @@ package struct ResponseSize {
     /// The revisions, version and lease of a pair, with their tags, and those of key and value, at most.
     private static let fields = 56
 
-    /// So many earlier writes are searched for an operation: the default of `--max-txn-ops`. More would take quadratic time.
-    static let searchedWrites = 128
-
     private let view: StoreView
     /// How many more pairs may be looked at.
     private var steps: Int
     /// The puts of the transaction so far, which its later operations may read.
-    private var written: [(key: [UInt8], bytes: Int)] = []
-    private var writtenBytes = (largest: 0, sum: 0)
+    private var written = WrittenBytes()
 
     /// - Parameter pairs: how many pairs a measurement may look at; beyond that, it returns nil.
     package init(on view: StoreView, pairs: Int = .max) {
@@ -40,12 +36,8 @@ package struct ResponseSize {
 
     /// The larger of the two branches.
     package mutating func of(_ request: TxnRequest) -> Int? {
-        let before = written.count
-        guard let success = of(request.success) else { return nil }
-        let ofSuccess = Array(written[before...])
-        written.removeSubrange(before...)
-        guard let failure = of(request.failure) else { return nil }
-        written += ofSuccess
+        // The second is measured as if it could read the puts of the first, and a failure seldom has any.
+        guard let failure = of(request.failure), let success = of(request.success) else { return nil }
         return max(success, failure)
     }
 
@@ -65,9 +57,7 @@ package struct ResponseSize {
             guard let bytes = of(operation) else { return nil }
             sum += bytes
             if case .put(let put) = operation {
-                let bytes = put.key.count + put.value.count + Self.fields + Self.framing
-                written.append((put.key, bytes))
-                writtenBytes = (max(writtenBytes.largest, bytes), writtenBytes.sum + bytes)
+                written.add(put.key, bytes: put.key.count + put.value.count + Self.fields + Self.framing)
             }
         }
         return sum
@@ -78,9 +68,10 @@ package struct ResponseSize {
         _ key: [UInt8], _ end: [UInt8], revision: Int64 = 0, limit: Int = .max, areFirst: Bool = true,
         keysOnly: Bool = false
     ) -> Int? {
-        var (sum, count, largest, steps) = (0, 0, 0, steps - written.count)
+        var (sum, count, largest, steps) = (0, 0, 0, steps - written.unsortedCount)
+        let end = end.isEmpty ? key + [0] : end
         // A range that the store refuses has no pairs.
-        try? view.scanKeys(from: key, to: end.isEmpty ? key + [0] : end, revision: revision) { pair in
+        try? view.scanKeys(from: key, to: end, revision: revision) { pair in
             let bytes = (keysOnly ? pair.key.count + Self.fields : pair.encodedCount) + Self.framing
             (sum, count, largest, steps) = (sum + bytes, count + 1, max(largest, bytes), steps - 1)
             return steps >= 0 && (count < limit || !areFirst)
@@ -88,15 +79,6 @@ package struct ResponseSize {
         self.steps = steps
         guard steps >= 0 else { return nil }
         if count > limit { sum = min(sum, limit * largest) }
-        guard written.count <= Self.searchedWrites else {
-            return sum + (end.isEmpty ? writtenBytes.largest : writtenBytes.sum)
-        }
-        for put in written where Self.range(key, end, contains: put.key) { sum += put.bytes }
-        return sum
-    }
-
-    static func range(_ key: [UInt8], _ end: [UInt8], contains other: [UInt8]) -> Bool {
-        if end.isEmpty { return other == key }
-        return !other.lexicographicallyPrecedes(key) && (end == [0] || other.lexicographicallyPrecedes(end))
+        return sum + written.sum(from: key, to: end)
     }
 }

@@ -40,6 +40,18 @@ import Testing
         #expect(try measure(request).map { $0 / 1000 } == expected)
     }
 
+    @Test func aReadIsChargedJustThePutsInItsRangeHoweverManyThereAre() {
+        var (written, model) = (WrittenBytes(), [Int](repeating: 0, count: 256))
+        for number in 1...1_000 {
+            let (key, from, to) = (number * 37 % 256, number * 11 % 256, number * 29 % 256)
+            written.add([UInt8(key)], bytes: number)
+            model[key] += number
+            guard number % 7 < 4 else { continue }
+            let expected = model[from..<max(from, to == 0 ? 256 : to)].reduce(0, +)
+            #expect(written.sum(from: [UInt8(from)], to: [UInt8(to)]) == expected)
+        }
+    }
+
     @Test func aMeasurementStopsAfterItsSteps() throws {
         #expect(try measure("get a end=0", pairs: 3) == nil)
         #expect(try measure("get a end=0 limit=3", pairs: 3) != nil)
