@@ -200,6 +200,18 @@ def test_lists_of_keys_read_no_values(cluster_with, options):
     assert list(listed) == list(whole)
 
 
+@pytest.mark.parametrize("order", ["ASCEND", "DESCEND"])
+def test_values_with_long_equal_beginnings_are_sorted(cluster_with, order):
+    (member,) = cluster_with(OURS, unsafe_no_fsync=True).members
+    values = {b"k%03d" % key: bytes([key % 3]) * (key % 4 * 30_000) + b"%d" % (key * 7 % 50) * (key % 5) for key in range(300)}
+    for key, value in values.items():
+        member.ask("KV.Put", key=key, value=value)
+    request = {"key": b"k", "range_end": b"l", "keys_only": True, "sort_target": "VALUE", "sort_order": order}
+    in_write = member.ask("KV.Txn", success=[{"request_range": request}, {"request_put": {"key": b"x"}}])
+    for listed in member.ask("KV.Range", **request), in_write.responses[0].response_range:
+        assert [pair.key for pair in listed.kvs] == sorted(values, key=values.get, reverse=order == "DESCEND")
+
+
 WIDE = {
     "revisions": lambda keys: {
         "compare": [{"key": key, "target": "MOD", "result": "GREATER"} for key in keys],

@@ -411,40 +411,27 @@ package final class ChunkedRange: @unchecked Sendable {
         case .createRevision: number { $0.createRevision }
         case .modRevision: number { $0.revision.main }
         case .value:
-            var failure: EtcdError?
-            found.sort { left, right in
-                let (first, second) = descends ? (right, left) : (left, right)
-                if first.prefix != second.prefix { return first.prefix < second.prefix }
-                do throws(EtcdError) {
-                    return try valuePrecedes(first, second)
-                } catch {
-                    failure = error
-                    return false
+            found.sort { descends ? $0.prefix > $1.prefix : $0.prefix < $1.prefix }
+            var start = 0
+            while start < found.count {
+                let prefix = found[start].prefix
+                let end = found[start...].firstIndex { $0.prefix != prefix } ?? found.count
+                if end - start > 1 {
+                    var tied = Array(found[start..<end])
+                    try tied.sortByValue(descending: descends, value)
+                    found.replaceSubrange(start..<end, with: tied)
                 }
+                start = end
             }
-            if let failure { throw failure }
         case .unrecognized: break
         }
     }
 
-    private func valuePrecedes(_ left: Candidate, _ right: Candidate) throws(EtcdError) -> Bool {
-        var precedes = false
-        var failure: EtcdError?
-        var leftPlace = RevisionPlace()
-        var rightPlace = RevisionPlace()
-        try withKeyValue(left.revision, near: &leftPlace) { leftBytes in
-            do throws(EtcdError) {
-                try withKeyValue(right.revision, near: &rightPlace) { rightBytes in
-                    guard let left = try? KeyValueView(leftBytes), let right = try? KeyValueView(rightBytes) else {
-                        return
-                    }
-                    precedes = left.value.lexicographicallyPrecedes(right.value)
-                }
-            } catch {
-                failure = error
-            }
-        }
-        if let failure { throw failure }
-        return precedes
+    /// Valid until the next ``move(to:)``: a view keeps its pages and its uncommitted changes in place.
+    private func value(of candidate: Candidate) throws(EtcdError) -> UnsafeRawBufferPointer {
+        var value: UnsafeRawBufferPointer?
+        try withKeyValue(candidate.revision, near: &place) { value = try? KeyValueView($0).value }
+        guard let value else { throw Self.changed }
+        return value
     }
 }

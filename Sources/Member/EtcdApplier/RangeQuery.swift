@@ -133,16 +133,9 @@ package enum RangeQuery {
         case .createRevision: number { $0.createRevision }
         case .modRevision: number { $0.modRevision }
         case .value:
-            var keyed: [(candidate: Candidate, value: UnsafeRawBufferPointer)] = []
-            for candidate in candidates {
-                keyed.append((candidate, try view(UnsafeRawBufferPointer(rebasing: stored[candidate.bytes])).value))
+            try candidates.sortByValue(descending: descends) { candidate throws(StoreError) in
+                try view(UnsafeRawBufferPointer(rebasing: stored[candidate.bytes])).value
             }
-            keyed.sort { left, right in
-                descends
-                    ? right.value.lexicographicallyPrecedes(left.value)
-                    : left.value.lexicographicallyPrecedes(right.value)
-            }
-            candidates = keyed.map(\.candidate)
         case .unrecognized: break
         }
     }

@@ -297,10 +297,7 @@ extension Compare {
         case .value:
             var expected: [UInt8] = []
             if case .value(let bytes) = operand { expected = bytes }
-            difference = expected.withUnsafeBytes { expected in
-                if pair.value.lexicographicallyPrecedes(expected) { return -1 }
-                return expected.lexicographicallyPrecedes(pair.value) ? 1 : 0
-            }
+            difference = expected.withUnsafeBytes { pair.value.compared(with: $0) }
         case .createRevision: difference = order(pair.createRevision, number)
         case .modRevision: difference = order(pair.modRevision, number)
         case .version: difference = order(pair.version, number)
