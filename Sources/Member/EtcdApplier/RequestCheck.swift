@@ -144,7 +144,8 @@ struct KeyRanges {
     }
 
     private var spans: [Span] = []
-    private var isMerged = true
+    /// How many of the first spans are sorted and disjoint.
+    private var mergedCount = 0
 
     /// Adds one key, or the range up to `end`.
     mutating func insert(key: [UInt8], end: [UInt8]) {
@@ -153,21 +154,25 @@ struct KeyRanges {
         } else if key.lexicographicallyPrecedes(end) {
             spans.append(Span(start: key, end: end))
         }
-        isMerged = false
     }
 
     /// Adds all keys of `other`.
     mutating func insert(_ other: KeyRanges) {
         guard !other.spans.isEmpty else { return }
         spans += other.spans
-        isMerged = false
     }
 
     /// Whether `key` is in one of the ranges.
     mutating func contains(_ key: [UInt8]) -> Bool {
-        if !isMerged { merge() }
+        // Merging after every insertion would take quadratic time.
+        let unmerged = spans.count - mergedCount
+        if unmerged * unmerged > spans.count { merge() }
+        for span in spans[mergedCount...]
+        where !key.lexicographicallyPrecedes(span.start) && key.lexicographicallyPrecedes(span.end) {
+            return true
+        }
         var low = 0
-        var high = spans.count
+        var high = mergedCount
         while low < high {
             let middle = (low + high) / 2
             if key.lexicographicallyPrecedes(spans[middle].start) { high = middle } else { low = middle + 1 }
@@ -186,6 +191,6 @@ struct KeyRanges {
             if last.end.lexicographicallyPrecedes(span.end) { merged[merged.count - 1].end = span.end }
         }
         spans = merged
-        isMerged = true
+        mergedCount = spans.count
     }
 }
