@@ -12,8 +12,9 @@ extension MemberProcess {
         let (prefetch, revision) = (Prefetch(write), view.currentRevision)
         var (rest, foreseen) = (prefetch, Set<[UInt8]>())
         while let pairs = rest.nextBatch(on: view) { foreseen.formUnion(pairs.map(\.key)) }
+        let claimed = forecast.bytes(for: write, on: view)
         let judged = { [unowned self] (outcome: Reply) in
-            if kind == .txn, case .success(let response) = outcome { judge(foreseen, at: revision, response) }
+            if kind == .txn, case .success(let response) = outcome { judge(foreseen, claimed, at: revision, response) }
             reply(outcome)
         }
         let byShortcut = kind == .txn ? request.withUnsafeBytes { UpdateRequestView($0)?.needsPrefetch(on: view) } : nil
@@ -44,12 +45,16 @@ extension MemberProcess {
         }
     }
 
-    /// If the store has not changed since, a transaction returns only pairs that were foreseen.
-    private func judge(_ foreseen: Set<[UInt8]>, at revision: Int64, _ bytes: [UInt8]) {
+    /// If the store has not changed since, a transaction returns only pairs that were foreseen, in the memory that it has claimed.
+    private func judge(_ foreseen: Set<[UInt8]>, _ claimed: Int, at revision: Int64, _ bytes: [UInt8]) {
         guard let response = try? Etcdserverpb_TxnResponse(serializedBytes: bytes),
             response.header.revision == revision, !machine.isInjured
         else { return }
-        for pair in response.responses.flatMap(\.responseRange.kvs) where !pair.value.isEmpty {
+        let pairs = response.responses.flatMap(\.responseRange.kvs)
+        world.recorder.check(
+            pairs.reduce(0) { $0 + $1.key.count + $1.value.count } <= claimed,
+            "m\(machine.number) has claimed too little memory for a response")
+        for pair in pairs where !pair.value.isEmpty {
             world.recorder.check(
                 foreseen.contains([UInt8](pair.key)), "m\(machine.number) has left the read of a pair to its applier")
         }

@@ -13,25 +13,41 @@ package struct ResponseSize {
     private let view: StoreView
     /// How many more pairs may be looked at.
     private var steps: Int
+    private let ceiling: Int
     /// The puts of the transaction so far, which its later operations may read.
     private var written = WrittenBytes()
 
-    /// - Parameter pairs: how many pairs a measurement may look at; beyond that, it returns nil.
-    package init(on view: StoreView, pairs: Int = .max) {
-        self.view = view
+    /// - Parameters:
+    ///   - pairs: how many pairs a measurement may look at; beyond that, it returns nil.
+    ///   - ceiling: a result above this is no bound, and only says that it is above.
+    package init(on view: StoreView, pairs: Int = .max, ceiling: Int = .max) {
+        (self.view, self.ceiling) = (view, ceiling)
         steps = pairs
     }
 
     package mutating func of(_ request: RangeRequest) -> Int? {
         guard !request.countOnly else { return 0 }
         let limit = request.limit > 0 ? Int(clamping: request.limit) : .max
-        return pairs(
-            request.key, request.rangeEnd, revision: request.revision, limit: limit,
-            areFirst: !request.needsWholeRange, keysOnly: request.keysOnly)
+        // Otherwise the limit may keep the largest pairs.
+        let keepsFirst = !request.needsWholeRange
+        let end = request.end ?? request.key + [0]
+        var (sum, count, largest, steps, bound) = (0, 0, 0, steps - written.unsortedCount, 0)
+        // A range that the store refuses has no pairs.
+        try? view.scanKeys(from: request.key, to: end, revision: request.revision) { [ceiling] pair in
+            steps -= 1
+            if request.admits(modRevision: pair.modRevision, createRevision: pair.createRevision) {
+                let bytes = (request.keysOnly ? pair.key.count + Self.fields : pair.encodedCount) + Self.framing
+                (sum, count, largest) = (sum + bytes, count + 1, max(largest, bytes))
+                bound = count > limit ? min(sum, limit * largest) : sum
+            }
+            return steps >= 0 && bound <= ceiling && (count < limit || !keepsFirst)
+        }
+        self.steps = steps
+        return steps >= 0 ? bound + written.sum(from: request.key, to: end) : nil
     }
 
     package mutating func of(_ request: DeleteRangeRequest) -> Int? {
-        request.prevKV ? pairs(request.key, request.rangeEnd) : 0
+        request.prevKV ? of(RangeRequest(key: request.key, rangeEnd: request.rangeEnd)) : 0
     }
 
     /// The larger of the two branches.
@@ -46,7 +62,7 @@ package struct ResponseSize {
         case .range(let range): of(range)
         case .deleteRange(let delete): of(delete)
         case .txn(let nested): of(nested)
-        case .put(let put): put.prevKV ? pairs(put.key, []) : 0
+        case .put(let put): put.prevKV ? of(RangeRequest(key: put.key)) : 0
         case .none: 0
         }
     }
@@ -61,24 +77,5 @@ package struct ResponseSize {
             }
         }
         return sum
-    }
-
-    /// - Parameter areFirst: whether the limit keeps the first pairs in key order; otherwise it may keep the largest.
-    private mutating func pairs(
-        _ key: [UInt8], _ end: [UInt8], revision: Int64 = 0, limit: Int = .max, areFirst: Bool = true,
-        keysOnly: Bool = false
-    ) -> Int? {
-        var (sum, count, largest, steps) = (0, 0, 0, steps - written.unsortedCount)
-        let end = end.isEmpty ? key + [0] : end
-        // A range that the store refuses has no pairs.
-        try? view.scanKeys(from: key, to: end, revision: revision) { pair in
-            let bytes = (keysOnly ? pair.key.count + Self.fields : pair.encodedCount) + Self.framing
-            (sum, count, largest, steps) = (sum + bytes, count + 1, max(largest, bytes), steps - 1)
-            return steps >= 0 && (count < limit || !areFirst)
-        }
-        self.steps = steps
-        guard steps >= 0 else { return nil }
-        if count > limit { sum = min(sum, limit * largest) }
-        return sum + written.sum(from: key, to: end)
     }
 }

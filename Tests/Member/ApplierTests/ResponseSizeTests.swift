@@ -52,6 +52,22 @@ import Testing
         }
     }
 
+    @Test(arguments: [
+        ("txn if version of x = 0 then put x v else get b", [2, 2]),
+        ("txn if version of x = 0 then put y v else get a end=0", [3, 3]),
+        ("txn if version of x = 1 then put y v else get a end=0", [15, 15]),
+        ("txn if value of a = v then delete a end=e prev else get c", [4, 4]),
+        ("txn then ( txn if version of x = 1 then get a end=0 else get d )", [8, 8]),
+        // The second loses the race.
+        ("txn if version of x = 0 then put x v else get a end=0", [3, 15]),
+        ("delete a end=e prev", [15, 15]),
+    ])
+    func aLargeBranchCountsOnlyIfItIsLikely(request: String, kilobytes: [Int]) throws {
+        var words = Words(request)
+        let (forecast, write, view) = (ResponseForecast(eitherBranch: 3_000), words.operation(), try view())
+        #expect(kilobytes.map { _ in forecast.bytes(for: write, on: view) / 1_000 } == kilobytes)
+    }
+
     @Test func aMeasurementStopsAfterItsSteps() throws {
         #expect(try measure("get a end=0", pairs: 3) == nil)
         #expect(try measure("get a end=0 limit=3", pairs: 3) != nil)

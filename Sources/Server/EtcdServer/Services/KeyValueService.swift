@@ -32,6 +32,7 @@ final class KeyValueService: Sendable {
     private let status: MemberStatus
     private let publisher: StorePublisher
     private let prefetcher: Prefetcher
+    private let forecast = ResponseForecast()
     private let limits: Limits
     private let reads: ReadObservation
     private let releases: PeerReleases
@@ -381,11 +382,13 @@ final class KeyValueService: Sendable {
         _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, as write: RequestOp, cost: Int,
         _ call: UnaryCall
     ) {
-        var size = ResponseSize(on: publisher.latest(), pairs: Self.pairsMeasuredOnEventLoop)
-        if let bytes = size.of(write) { return propose(kind, request, cost: cost, call, responseBytes: bytes) }
+        var size = ResponseSize(
+            on: publisher.latest(), pairs: Self.pairsMeasuredOnEventLoop, ceiling: forecast.eitherBranch)
+        if let bytes = size.of(write), bytes <= forecast.eitherBranch {
+            return propose(kind, request, cost: cost, call, responseBytes: bytes)
+        }
         large.readers.submit { [self] _ in
-            var size = ResponseSize(on: publisher.latest())
-            let bytes = size.of(write) ?? .max
+            let bytes = forecast.bytes(for: write, on: publisher.latest())
             call.eventLoop.execute { [self] in
                 propose(kind, request, cost: cost, call, responseBytes: bytes)
                 batcher(call).flush()
