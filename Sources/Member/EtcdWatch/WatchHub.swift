@@ -59,7 +59,7 @@ package final class WatchHub {
         self.currentRevision = currentRevision
         headers = HeaderEncoder(clusterID: options.clusterID, memberID: options.memberID)
         // One for the synced watchers, one per scan, and one that a gap can always take.
-        let count = min(max(1, options.maximumScans), 200) + 2
+        let count = min(max(1, options.maximumScans), 200) + WatchOptions.splitScans + 2
         indexes = Array(repeating: WatcherIndex(), count: count)
         freeIndexes = Array((1..<count).reversed())
     }
@@ -133,10 +133,11 @@ package final class WatchHub {
         defer { reportAwaitedProgress() }
         guard indexes[syncedIndex].members.count > 0 else { return }
         becomeLagging(indexes[syncedIndex].members)
-        if let spare = freeIndexes.popLast() {
+        if scans.count <= options.maximumScans, let spare = freeIndexes.popLast() {
             scans.append(HistoryScan(index: syncedIndex, cursor: missed))
             syncedIndex = spare
         } else if let scan = latestScan(atOrBefore: missed) {
+            scans[scan].passengers += indexes[syncedIndex].members.members(in: table)
             move(all: syncedIndex, to: scans[scan].index, neededAtLeast: missed)
         }
     }

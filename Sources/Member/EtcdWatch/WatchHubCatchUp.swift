@@ -10,11 +10,15 @@ struct HistoryScan {
     var cursor: Int64
     /// Of its next step from the disk, by a ``ColdRead``.
     var fetch: Fetch?
+    /// Watchers that have joined ahead of the cursor, and may do better without it once it waits for the disk. Some may have left.
+    var passengers: [Int32] = []
 }
 
 extension WatchHub {
     /// Whether there are lagging watchers that could continue.
-    package var needsCatchUp: Bool { scans.contains { $0.fetch != .underWay } || !continuing.isEmpty }
+    package var needsCatchUp: Bool {
+        scans.contains { $0.fetch != .underWay } || !continuing.isEmpty || scanToSplit != nil
+    }
 
     /// Takes out the reads that scans and responses wait for, each to be run and then to ``finish(_:)``.
     package func drainReads() -> [ColdRead] { cold.drainReads() + exchange(&reads, with: []) }
@@ -47,6 +51,7 @@ extension WatchHub {
     package func catchUpStep(history newest: any WatchHistory, byteBudget: Int = 1 << 20) throws -> Bool {
         let through = min(currentRevision, newest.currentRevision)
         try continueNextResponse(newest: newest)
+        splitColdScans(newest: newest)
         guard let turn = nextTurn(through: through) else { return canContinue(through: through) }
         let history = view(from: scans[turn].cursor, newest: newest)
         let end = min(through, history.currentRevision)
@@ -63,7 +68,7 @@ extension WatchHub {
         }
         nextScan = turn + 1
         if scans[turn].cursor > currentRevision || indexes[scans[turn].index].members.count == 0 { finish(turn) }
-        return nextTurn(through: through) != nil || canContinue(through: through)
+        return nextTurn(through: through) != nil || scanToSplit != nil || canContinue(through: through)
     }
 
     /// Puts a lagging watcher that is in no list or index into one from which it will catch up.
@@ -74,12 +79,30 @@ extension WatchHub {
         let detour = isScanFree ? max(options.recentRevisions, currentRevision - needed) : .max
         if let scan = latestScan(atOrBefore: needed), needed - scans[scan].cursor <= detour {
             insert(slot, index: scans[scan].index)
+            if needed > scans[scan].cursor { scans[scan].passengers.append(slot) }
         } else if isScanFree, let index = freeIndexes.popLast() {
             scans.append(HistoryScan(index: index, cursor: needed))
             insert(slot, index: index)
         } else {
             table[slot].place = .waiting
             waiting.append(slot, in: &table)
+        }
+    }
+
+    private var scanToSplit: Int? {
+        freeIndexes.isEmpty ? nil : scans.firstIndex { $0.fetch == .underWay && !$0.passengers.isEmpty }
+    }
+
+    /// Watchers whose own history is cached get a scan of their own, rather than wait for the disk with an earlier one.
+    private func splitColdScans(newest: any WatchHistory) {
+        while let number = scanToSplit {
+            let (place, cursor) = (UInt8(scans[number].index), scans[number].cursor)
+            let leaving = exchange(&scans[number].passengers, with: []).filter {
+                let needed = table[$0].needed
+                return table[$0].place == .index(place) && needed > cursor
+                    && view(from: needed, newest: newest).isCached(from: needed)
+            }
+            beginScan(of: leaving)
         }
     }
 
@@ -176,19 +199,17 @@ extension WatchHub {
         slowWatcherCount -= members.count
         for slot in members { streams[Int(table[slot].stream)].laggingCount -= 1 }
         for slot in members { reportProgressIfDue(table[slot].stream) }
-        beginScanOfWaiting()
+        if scans.count <= options.maximumScans { beginScan(of: waiting.members(in: table)) }
     }
 
-    private func beginScanOfWaiting() {
-        guard waiting.count > 0 else { return }
-        let slots = waiting.members(in: table)
-        guard let index = freeIndexes.popLast() else { return }
-        var cursor = Int64.max
+    private func beginScan(of slots: [Int32]) {
+        guard !slots.isEmpty, let index = freeIndexes.popLast() else { return }
+        var cursor = currentRevision + 1
         for slot in slots {
             cursor = min(cursor, table[slot].needed)
             removeFromPlace(slot)
             insert(slot, index: index)
         }
-        scans.append(HistoryScan(index: index, cursor: cursor))
+        scans.append(HistoryScan(index: index, cursor: cursor, passengers: slots))
     }
 }
