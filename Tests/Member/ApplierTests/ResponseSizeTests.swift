@@ -58,6 +58,8 @@ import Testing
         ("txn if version of x = 1 then put y v else get a end=0", [15, 15]),
         ("txn if value of a = v then delete a end=e prev else get c", [4, 4]),
         ("txn then ( txn if version of x = 1 then get a end=0 else get d )", [8, 8]),
+        ("txn if version of a > 0 then put a v else get a end=0", [3, 3]),
+        ("txn if version of x to y = 0 then put z v else get a end=0", [3, 3]),
         // The second loses the race.
         ("txn if version of x = 0 then put x v else get a end=0", [3, 15]),
         ("delete a end=e prev", [15, 15]),

@@ -387,10 +387,26 @@ final class KeyValueService: Sendable {
         if let bytes = size.of(write), bytes <= forecast.eitherBranch {
             return propose(kind, request, cost: cost, call, responseBytes: bytes)
         }
+        measure(write, call) { [self] bytes in
+            guard bytes > forecast.eitherBranch else {
+                return propose(kind, request, cost: cost, call, responseBytes: bytes)
+            }
+            large.admit(call, bytes: bytes) { [self] claim in
+                // The writes that it has waited for may have left it little to return.
+                measure(write, call) { [self] now in
+                    claim.resize(to: large.claimed(for: min(bytes, now)))
+                    call.answering { try propose(kind, request, cost: cost, call, response: claim) }
+                }
+            }
+        }
+    }
+
+    /// `body` runs on the call's event loop.
+    private func measure(_ write: RequestOp, _ call: UnaryCall, _ body: @escaping @Sendable (_ bytes: Int) -> Void) {
         large.readers.submit { [self] _ in
             let bytes = forecast.bytes(for: write, on: publisher.latest())
             call.eventLoop.execute { [self] in
-                propose(kind, request, cost: cost, call, responseBytes: bytes)
+                body(bytes)
                 batcher(call).flush()
             }
         }
