@@ -39,8 +39,9 @@ def mapped(member) -> int:
 
 
 def major_faults(member, thread: str) -> int:
-    (stat,) = [stat for stat in thread_files(member.process.pid, "stat") if f"({thread})" in stat]
-    return int(stat.rsplit(")", 1)[1].split()[9])
+    """Of the oldest thread with that name: one that it starts has it too, for a moment."""
+    named = [stat.rsplit(")", 1)[1].split() for stat in thread_files(member.process.pid, "stat") if f"({thread})" in stat]
+    return int(min(named, key=lambda fields: int(fields[19]))[9])
 
 
 def compact(member) -> int:
