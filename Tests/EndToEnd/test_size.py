@@ -103,7 +103,7 @@ def test_a_compaction_waits_for_a_snapshot_rather_than_fill_the_quota(cluster_wi
         wait_until(lambda: len(reader.socket.recv(2_000, socket.MSG_PEEK)) == 2_000, "the response to begin")
         room = (24 << 20) - member.ask("Maintenance.Status").dbSizeInUse
         compaction = pool.submit(compact, member)
-        wait_until(lambda: member.ask("Maintenance.Status").dbSizeInUse > (24 << 20) - room * 2 / 3, "the compaction to take room")
+        wait_until(lambda: member.ask("Maintenance.Status").dbSizeInUse > (24 << 20) - room * 2 / 3, "pages to move")
         for _ in range(100):
             member.put("meanwhile")
             # It is answered after a commit.
