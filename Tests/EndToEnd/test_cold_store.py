@@ -195,27 +195,34 @@ def test_watchers_that_wait_for_previous_values_hold_up_no_list(cold):
         stream.close()
 
 
+@pytest.mark.parametrize("is_cached", [True, False])
 @pytest.mark.parametrize("replays", [1, 9])
-def test_replays_of_uncached_history_hold_up_no_watch_that_resumes(cold, replays):
+def test_replays_of_uncached_history_hold_up_no_watch_that_resumes(cold, replays, is_cached):
     cluster, disk = cold
     member = cluster.members[0]
     disk.slow_down(0, 0)
-    slow_reads.uncache(member.process.pid, member.data_dir / "member/snap/db")
+    # Its own history, since earlier tests compact.
+    first = member.put("settled").header.revision
+    for _ in range(80):
+        member.put("history", "v" * 200_000)
     revision = member.put("lease", "value").header.revision
+    # A hash of the file commits what is pending.
+    member.ask("Maintenance.Hash")
+    slow_reads.uncache(member.process.pid, member.data_dir / "member/snap/db")
     disk.slow_down(0.05, 0.05)
     # These let the member notice that the file is cold.
     for number in range(10):
         member.get(f"other/{number}")
-    replaying, resuming = member.client.watch(), member.client.watch()
-    for number in range(replays):
-        replaying.created(key=b"lease", start_revision=1 + replays - number)
-    resuming.created(key=b"lease", start_revision=revision)
-    assert resuming.events(1)[0].kv.mod_revision == revision
-    before = disk.reads
-    wait_until(lambda: disk.reads > before + 5, "the replays to go on")
-    disk.slow_down(0, 0)
-    replaying.close()
-    resuming.close()
+    if is_cached:
+        member.get("lease")
+    with contextlib.closing(member.client.watch()) as replaying, contextlib.closing(member.client.watch()) as resuming:
+        for number in range(replays):
+            replaying.created(key=b"lease", start_revision=first + replays - number)
+        resuming.created(key=b"lease", start_revision=revision)
+        assert resuming.events(1)[0].kv.mod_revision == revision
+        disk.slow_down(0, 0)
+        assert {event.kv.mod_revision for event in replaying.events(replays)} == {revision}
+        assert disk.reads > 5, "the replays had ended before"
 
 
 NEW_AND_OTHER = {"key": b"new/", "range_end": b"other0"}
