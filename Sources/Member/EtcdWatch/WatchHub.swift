@@ -52,6 +52,9 @@ package final class WatchHub {
     /// The number of events delivered so far.
     package internal(set) var eventsSent: UInt64 = 0
 
+    /// How often watchers were to leave a scan that waits for the disk.
+    package internal(set) var splitCount = 0
+
     /// A hub without streams, for a store at `currentRevision`.
     package init(options: WatchOptions, currentRevision: Int64, compactedRevision: Int64 = 0) {
         self.options = options

@@ -93,17 +93,28 @@ extension WatchHub {
         freeIndexes.isEmpty ? nil : scans.firstIndex { $0.fetch == .underWay && !$0.passengers.isEmpty }
     }
 
-    /// Watchers whose own history is cached get a scan of their own, rather than wait for the disk with an earlier one.
+    /// Watchers do not wait for the disk with a scan of another lane: those of each get a scan of their own, the nearest first.
     private func splitColdScans(newest: any WatchHistory) {
         while let number = scanToSplit {
             let (place, cursor) = (UInt8(scans[number].index), scans[number].cursor)
-            let leaving = exchange(&scans[number].passengers, with: []).filter {
-                let needed = table[$0].needed
-                return table[$0].place == .index(place) && needed > cursor
-                    && view(from: needed, newest: newest).isCached(from: needed)
+            let ahead = exchange(&scans[number].passengers, with: []).filter {
+                table[$0].place == .index(place) && table[$0].needed > cursor
             }
-            beginScan(of: leaving)
+            var lanes: [Int: [Int32]] = [:]
+            for (needed, slots) in Dictionary(grouping: ahead, by: { table[$0].needed }).sorted(by: { $0.key < $1.key })
+            {
+                let isCached = view(from: needed, newest: newest).isCached(from: needed)
+                lanes[isCached ? 0 : lane(from: needed), default: []] += slots
+            }
+            lanes[lane(from: cursor)] = nil
+            for (_, slots) in lanes.sorted(by: { $0.key < $1.key }) { beginScan(of: slots) }
+            splitCount += lanes.count
         }
+    }
+
+    /// Cached history is lane 0. Each further lane is twice as far behind, so all together read at most twice what the last does.
+    private func lane(from revision: Int64) -> Int {
+        Int64.bitWidth - max(1, currentRevision - revision).leadingZeroBitCount
     }
 
     /// The scan that will be the first to reach `revision`.

@@ -33,7 +33,7 @@ package struct WatchOptions: Sendable {
     /// The maximum number of scans of history in progress at once, 1 to 200. With more, late watchers would start
     /// sooner, but the same history would be read more often.
     package var maximumScans = 8
-    /// Further scans for cached history, split from those that wait for the disk: about all that an index of one byte leaves.
+    /// Further scans, split from those that wait for the disk: about all that an index of one byte leaves.
     static let splitScans = 50
     /// The maximum number of watchers of a hub; a slot is a 32-bit number, and a row with its key takes about 200
     /// bytes.

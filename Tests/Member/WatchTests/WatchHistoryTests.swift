@@ -49,6 +49,19 @@ import Testing
         #expect(hub.drainOutput().map(\.eventCount) == [1] && hub.slowWatcherCount == 0)
     }
 
+    @Test(arguments: [([2, 40], 1), ([2, 109], 2), ([2, 105, 106, 109], 3)] as [([Int64], Int)])
+    func noWatcherWaitsForMuchMoreUncachedHistoryThanItsOwn(starts: [Int64], scans: Int) throws {
+        let hub = WatchHub(options: WatchOptions(clusterID: 1, memberID: 2), currentRevision: 110)
+        hub.openStream(WatchStreamID(1))
+        for start in starts {
+            var request = WatchCreate(key: [97])
+            request.startRevision = start
+            hub.create(request, on: WatchStreamID(1))
+        }
+        while try hub.catchUpStep(history: DamagedHistory(currentRevision: 110, entries: [], isCold: true)) {}
+        #expect(hub.drainReads().count == scans)
+    }
+
     @Test func eachKindOfDamageIsNamed() {
         let cases: [(entries: [(Int64, [UInt8])], next: Int64, error: WatchHistoryError)] = [
             ([(2, [0x0a, 5, 97])], 5, .malformed(revision: 2, WireError(.truncated, offset: 1))),
