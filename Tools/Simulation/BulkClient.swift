@@ -19,7 +19,7 @@ final class BulkClient: SimulatedClient {
     private func act() {
         world.recorder.note(.invoked, -number)
         count += 1
-        switch random.below(120) {
+        switch random.below(130) {
         case 0..<30: write(.txn, Requests.txn(TxnRequest(success: puts(lease: 0))))
         case 30..<45: grant()
         case 45..<60: revoke()
@@ -30,6 +30,7 @@ final class BulkClient: SimulatedClient {
         case 85..<90: collide()
         case 90..<100: amend()
         case 100..<110: write(.txn, Requests.txn(nesting()))
+        case 110..<120: interleave()
         default: read()
         }
         if random.one(in: 10) { move() }
@@ -70,6 +71,38 @@ final class BulkClient: SimulatedClient {
         return TxnRequest(
             compare: [comparison], success: [.put(puts[0]), .deleteRange(deletion), .range(range), .put(puts[1])],
             failure: [.deleteRange(DeleteRangeRequest(key: Array("a".utf8), rangeEnd: Array("e".utf8)))])
+    }
+
+    /// A transaction that lists between its writes. Each operation must find what those before it have left.
+    private func interleave() {
+        let (from, value) = (random.below(Self.keys - 10), "\(number)-\(count)")
+        let (first, deleted, last) = (key(from), key(from + 1)..<key(from + 8), key(from + 9))
+        let list = RequestOp.range(RangeRequest(key: Array("b".utf8), rangeEnd: Array("c".utf8)))
+        var deletion = DeleteRangeRequest(key: Array(deleted.lowerBound.utf8), rangeEnd: Array(deleted.upperBound.utf8))
+        var puts = [first, last].map { PutRequest(key: Array($0.utf8), value: Array(value.utf8)) }
+        (deletion.prevKV, puts[1].prevKV) = (true, true)
+        let request = TxnRequest(success: [
+            list, .put(puts[0]), list, .deleteRange(deletion), list, .put(puts[1]), list,
+        ])
+        write(.txn, Requests.txn(request)) { [self] bytes in
+            guard let response = try? Etcdserverpb_TxnResponse(serializedBytes: bytes) else {
+                return world.recorder.violate("a response does not decode")
+            }
+            var state = world.observer.model.contents(at: response.header.revision - 1).filter { $0.key.hasPrefix("b") }
+            var expected = [state, [:]]
+            state[first] = value
+            expected += [state, state.filter { deleted ~= $0.key }]
+            state = state.filter { !deleted.contains($0.key) }
+            expected += [state, state.filter { $0.key == last }]
+            state[last] = value
+            let found = response.responses.map { one -> [String: String] in
+                let replaced = one.responsePut.hasPrevKv ? [one.responsePut.prevKv] : one.responseDeleteRange.prevKvs
+                return (one.responseRange.kvs + replaced).reduce(into: [:]) {
+                    $0[String(decoding: $1.key, as: UTF8.self)] = String(decoding: $1.value, as: UTF8.self)
+                }
+            }
+            world.recorder.check(found == expected + [state], "c\(number)'s transaction lists another state: \(found)")
+        }
     }
 
     /// A put that may keep the value or the lease of its key, which must exist then.

@@ -1,3 +1,4 @@
+import EtcdApplier
 import EtcdAutopilot
 import EtcdMemberCore
 
@@ -27,6 +28,7 @@ struct DrawnThresholds {
         member.catchesUpFromWAL = random.one(in: 3)
         draw(&member.store.checksums.slack, [0, 4_000])
         draw(&member.store.checksums.piece, [256, 2_048])
+        draw(&member.inlineReads, [InlineReads(bytes: 0, bytesEach: 0), InlineReads(bytes: 1_000, bytesEach: 100)])
         draw(&scrub.piece, [4_096, 20_000])
         if random.one(in: 4) { member.snapshotBytes = random.pick([4_000, 30_000]) }
         if random.one(in: 3) {

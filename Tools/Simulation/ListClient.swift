@@ -51,15 +51,21 @@ final class ListClient: SimulatedClient {
     private func transact() {
         let (outer, inner, otherwise) = (draw(), draw(), draw())
         let isAbsent = Compare(key: Array("b20".utf8), target: .version, operand: .version(0))
+        let bound = max(1, world.newestRevision - random.within(0...20))
+        let areOld = Compare(
+            key: Array("b".utf8), target: .modRevision, result: .less, operand: .modRevision(bound),
+            rangeEnd: Array("c".utf8))
+        let comparison = random.one(in: 2) ? isAbsent : areOld
         let request = TxnRequest(
-            compare: [isAbsent], success: [.range(otherwise)],
+            compare: [comparison], success: [.range(otherwise)],
             failure: [.range(outer), .txn(TxnRequest(success: [.range(inner)]))])
         ask([outer, inner, otherwise]) { process, reply in
             process.readOnly(request, reply: reply)
         } check: { [self] bytes in
             let response = try Etcdserverpb_TxnResponse(serializedBytes: bytes)
             let revision = response.header.revision
-            let holds = world.observer.model.value(of: "b20", at: revision) == nil
+            let compared = pairs(in: RangeRequest(key: comparison.key, rangeEnd: comparison.rangeEnd), at: revision)
+            let holds = comparison.rangeEnd.isEmpty ? compared.isEmpty : compared.allSatisfy { $0.modRevision < bound }
             let found = response.responses.flatMap { one -> [Etcdserverpb_RangeResponse] in
                 guard case .responseTxn(let nested) = one.response else { return [one.responseRange] }
                 return nested.responses.map(\.responseRange)

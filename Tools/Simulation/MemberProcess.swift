@@ -60,8 +60,6 @@ final class MemberProcess {
     var mistakes = MistakeMemory()
     /// The last applied entry when the next one last began to wait for a compaction, and that time.
     var braked = (index: UInt64.max, since: Int64(0))
-    /// So small that most transactions with a range exceed it.
-    let forecast = ResponseForecast(eitherBranch: 4)
     var download: SnapshotDownload?
     private(set) var brakePeriod: Int64 = 0
     /// By member, an entry that it may have lacked at the last purge that found it connected.
@@ -382,7 +380,7 @@ final class MemberProcess {
             let waited = now - (call.takenAt ?? now)
             if !world.settings.hasOperator { world.answers.answered(call.id, answer.reply, by: self, after: waited) }
             judgeWait(of: call.id, answer.reply)
-            call.reply(answer.reply)
+            if let chunked = answer.chunked { respond(with: chunked, call.reply) } else { call.reply(answer.reply) }
         }
     }
 

@@ -28,8 +28,19 @@ extension MemberProcess {
                 var counts = OperationCounts()
                 return reply(.success(try TxnQuery.run(request, on: view, header: header, counts: &counts)))
             }
+            var request = request
+            if makes(.comparesPartOfRange), request.compare.first?.rangeEnd.isEmpty == false {
+                request.compare[0].rangeEnd = Array(BulkClient.key(30).utf8)
+            }
             prepare(ReadAnswer(request, on: view, header: header), reply)
         }
+    }
+
+    /// Answers a write whose pairs the applier has not read.
+    func respond(with answer: ReadAnswer, _ reply: @escaping (Reply) -> Void) {
+        world.recorder.note(.wroteWithChunks, machine.number)
+        for range in answer.ranges where makes(.respondsWithLaterChanges) { range.keepsView = false }
+        afterStep { [self] in prepare(answer, reply) }
     }
 
     private func read(

@@ -177,7 +177,13 @@ extension MemberProcess {
         if isVisit, !held.suitVisitor { return sendToWatch(nil) }
         if !random.one(in: Self.behindOneIn) { held.release(to: loop) }
         if isVisit, !loop.isTurnBrief { return sendToWatch(nil) }
-        carryOut(loop.turn(publisher.latest))
+        let splits = loop.splitCount
+        let orders = loop.turn(publisher.latest)
+        if loop.splitCount > splits {
+            world.recorder.note(.splitScan, machine.number)
+            mistakes.hasSplitScan = true
+        }
+        carryOut(orders)
         if loop.readsCompactedHistory { world.recorder.note(.readCompactedHistory, machine.number) }
         let next = loop.deadline
         let time = next == 0 ? world.simulator.now + 200 : (next - machine.clockOffset) * 1_000

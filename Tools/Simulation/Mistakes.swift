@@ -114,6 +114,12 @@ package enum Mistake: String, CaseIterable, Sendable {
     case prefetchesOneBranch
     /// Compacts beside a snapshot as if there were no quota.
     case compactsIntoQuota
+    /// Forgets the first events that are due after watchers have left a scan that waits for the disk.
+    case losesEventsAtSplit
+    /// Stops a comparison that is made in steps before the end of its range.
+    case comparesPartOfRange
+    /// Reads the pairs for a transaction's response from a view with its later changes.
+    case respondsWithLaterChanges
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)
@@ -127,7 +133,8 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
         case .trustsSnapshotFile, .outwaitsCompaction, .compactsIntoQuota: .filling
         case .hashesDroppedRecords: .sparse
-        case .losesCompactedEvents, .cancelsLaggingWatchers: .sharedStreams
+        case .comparesPartOfRange: .lists
+        case .losesCompactedEvents, .cancelsLaggingWatchers, .losesEventsAtSplit: .sharedStreams
         case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries
         case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,
             .disarmsWithoutRoom, .overstatesAges:
@@ -146,6 +153,7 @@ struct MistakeMemory {
     var lastPermissions: AuthState?
     /// Those that go on to count though a snapshot has brought `new` ones.
     var kept: (old: AuthState, new: AuthState)?
+    var hasSplitScan = false
 }
 
 extension MemberProcess {
@@ -253,6 +261,7 @@ extension MemberProcess {
         if makes(.repeatsColdResponses), delivery.charge != delivery.byteCount {
             watch.streams[delivery.stream]?.deliver(delivery)
         }
+        if makes(.losesEventsAtSplit), delivery.eventCount > 0 { return exchange(&mistakes.hasSplitScan, with: false) }
         if makes(.losesCompactedEvents) { return watch.loop.readsCompactedHistory && delivery.eventCount > 0 }
         guard makes(.reordersWatchEvents), random.one(in: 40) else { return false }
         later(30_000) { [self] in watch.streams[delivery.stream]?.deliver(delivery) }

@@ -319,6 +319,8 @@ final class RaftObserver {
         let machine = process.machine.number
         recorder.note(.answered, machine, outcome.requestID)
         switch outcome.reply {
+        case .chunked(let answer):
+            self.outcome(Applier.Outcome(requestID: outcome.requestID, reply: .message(answer.head)), of: process)
         case .failure(let error):
             guard case .success? = model.expected[outcome.requestID] else { return }
             // Time may run out for an answer that comes too late.

@@ -16,6 +16,7 @@ final class Recorder {
         case fault, healed, memberAdded, memberUpdated, memberRemoved, memberPromoted
         case alarmRaised, alarmDisarmed, permissionsChanged, denied
         case defragmentationStep, defragmented, databaseChecked
+        case splitScan, wroteWithChunks
         case listed, readInChunks, watchRevoked, watchEnded, autoCompacted
         case injured, historyCompared, repairBegan, repaired
         case autopilotCompacted, autopilotDefragments, autopilotDisarms, autopilotPromoted, autopilotThrottled

@@ -36,11 +36,17 @@ package final class Applier {
     package enum Reply: Sendable {
         /// The encoded response message.
         case message([UInt8])
+        /// A response with more pairs than ``InlineReads`` allows.
+        case chunked(ReadAnswer)
         case failure(EtcdError)
         /// A compaction: `message` is sent once the compacted revisions are gone from the backend.
         case whenCompacted(revision: Int64, message: [UInt8])
         /// The result of a request of the v2 API. It is large, and every reply would be as large without a box.
         indirect case storeV2(Result<StoreV2Event, StoreV2Error>)
+
+        init(_ layout: ResponseLayout) {
+            self = if case .bytes(let bytes) = layout { .message(bytes) } else { .chunked(ReadAnswer(layout)) }
+        }
     }
 
     package let backend: Backend
@@ -65,6 +71,10 @@ package final class Applier {
     package var mayWaitForDisk = true
     /// Whether the request that is being applied gets a response.
     var answers = true
+    package var inlineReads = InlineReads()
+    /// Of the open transaction: what it has used of that, and its postponed reads with the number of changes before each.
+    var bytesReadInline = 0
+    var readsWithinRevision: [(range: ChunkedRange, changes: Int)] = []
 
     /// Why this member could not apply an entry the way the others do. It must then stop: whatever it served from now
     /// on would come from a state that no other member has.
@@ -253,7 +263,7 @@ package final class Applier {
         do throws(EtcdError) {
             let found: Reply? =
                 if let unfinished {
-                    try unfinished.request.step(self, &budget).map { .message($0) }
+                    try unfinished.request.step(self, &budget).map(Reply.init)
                 } else {
                     try begin(request, kind, entry, now: now, &budget)
                 }
@@ -275,7 +285,7 @@ package final class Applier {
     private func step(
         _ request: consuming some SteppedRequest, _ budget: inout Int
     ) throws(EtcdError) -> Reply? {
-        if let answer = try request.step(self, &budget) { return .message(answer) }
+        if let answer = try request.step(self, &budget) { return Reply(answer) }
         unfinished = UnfinishedRequest(request, observedFrom: observedUntil)
         return nil
     }
@@ -389,6 +399,7 @@ package final class Applier {
         movedChanges = 0
         pausesTransaction = false
         let commit = store.end()
+        endReads(of: commit)
         if !commit.changes.isEmpty { commits.append(commit) }
     }
 }

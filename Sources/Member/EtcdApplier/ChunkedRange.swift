@@ -16,8 +16,14 @@ package final class ChunkedRange: @unchecked Sendable {
     /// As many uncached pairs are asked of the disk together.
     static let pairsPerFetch = 16
 
+    /// The field of the pairs in the responses to ranges and puts.
+    package static let usualField = 2
+
     private let request: RangeRequest
-    private var view: StoreView
+    private let field: Int
+    package private(set) var view: StoreView
+    /// Whether the view shows a part of its last revision.
+    package var keepsView = false
     private let revision: Int64
     private let end: [UInt8]
     /// How many pairs the whole range has, whatever the limit and the filters leave of it.
@@ -66,8 +72,8 @@ package final class ChunkedRange: @unchecked Sendable {
     }
 
     /// Throws when the store refuses the range, for example because its revision is compacted.
-    package init(_ request: RangeRequest, on view: StoreView) throws(EtcdError) {
-        self.request = request
+    package init(_ request: RangeRequest, on view: StoreView, field: Int = usualField) throws(EtcdError) {
+        (self.request, self.field) = (request, field)
         self.view = view
         revision = request.revision > 0 ? request.revision : view.currentRevision
         // One key is the range up to the next possible key.
@@ -113,7 +119,7 @@ package final class ChunkedRange: @unchecked Sendable {
 
     /// Reads the rest from a `newer` view, unless its revision is compacted there. Returns whether it does.
     package func move(to newer: StoreView) -> Bool {
-        let hasRevision = newer.compactedRevision <= revision && revision <= newer.currentRevision
+        let hasRevision = !keepsView && newer.compactedRevision <= revision && revision <= newer.currentRevision
         guard hasRevision || isPrepared && unwrittenPairs == 0 else { return false }
         (view, place) = (newer, RevisionPlace())
         return true
@@ -190,7 +196,7 @@ package final class ChunkedRange: @unchecked Sendable {
         if request.omitsValues {
             found.offset = fields.bytes.count
             let pair = Self.withoutValue(key, lease: key.hasLease ? try lease(of: key) : 0)
-            fields.delimiter(2, length: pair.encodedSizeWithoutValue)
+            fields.delimiter(field, length: pair.encodedSizeWithoutValue)
             pair.encodeWithoutValue(into: &fields)
         } else if request.sortTarget == .value {
             try withKeyValue(revision, near: &place) { stored in
@@ -269,7 +275,7 @@ package final class ChunkedRange: @unchecked Sendable {
                     return false
                 }
                 if key.hasLease { nextLease += 1 }
-                chunk.delimiter(2, length: length)
+                chunk.delimiter(field, length: length)
                 pair.encodeWithoutValue(into: &chunk)
                 return unwritten > 0
             }
@@ -281,7 +287,7 @@ package final class ChunkedRange: @unchecked Sendable {
                         next = [UInt8](pair.key)
                         return false
                     }
-                    chunk.alwaysBytes(2, pair.encoded)
+                    chunk.alwaysBytes(field, pair.encoded)
                     return unwritten > 0
                 }
             } catch {
@@ -310,10 +316,10 @@ package final class ChunkedRange: @unchecked Sendable {
 
     private func append(_ stored: UnsafeRawBufferPointer, to chunk: inout WireWriter) {
         if request.keysOnly, let pair = try? KeyValueView(stored) {
-            chunk.delimiter(2, length: pair.encodedSizeWithoutValue)
+            chunk.delimiter(field, length: pair.encodedSizeWithoutValue)
             pair.encodeWithoutValue(into: &chunk)
         } else {
-            chunk.alwaysBytes(2, stored)
+            chunk.alwaysBytes(field, stored)
         }
     }
 

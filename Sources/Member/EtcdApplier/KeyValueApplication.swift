@@ -151,18 +151,24 @@ extension Applier {
     /// Executes one range or put inside the open transaction. The header of its response has only the revision.
     func execute(
         _ operation: RequestOp, _ budget: inout Int
-    ) throws(EtcdError) -> (TxnResponseWriter.Operation, [UInt8]) {
+    ) throws(EtcdError) -> ResponseLayout.Operation {
         switch operation {
         case .range(let request):
-            guard answers else { return (.range, []) }
+            guard answers else { return (.range, .bytes([])) }
             budget = max(0, budget - TxnExecution.weight(of: operation, on: store))
             counts.ranges += 1
-            return (.range, try RangeQuery.answer(request, on: reads, header: ResponseHeader()))
-        case .put(let request):
+            if let range = try postpone(request) {
+                return (.range, .range(range, ResponseHeader(revision: store.visibleRevision)))
+            }
+            return (.range, .bytes(try RangeQuery.answer(request, on: reads, header: ResponseHeader())))
+        case .put(var request):
             budget -= 1
+            let postponed = request.prevKV ? try postpone(RangeRequest(key: request.key)) : nil
+            if postponed != nil { request.prevKV = false }
             let write = try resolve(request)
             let revision = put(request.key, write)
-            return (.put, encodePut(header: ResponseHeader(revision: revision), previous: write.previous))
+            let bytes = encodePut(header: ResponseHeader(revision: revision), previous: write.previous)
+            return (.put, postponed.map { .previous(head: bytes, $0) } ?? .bytes(bytes))
         case .none, .deleteRange, .txn: throw .keyNotFound
         }
     }

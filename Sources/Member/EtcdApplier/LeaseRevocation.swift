@@ -20,7 +20,7 @@ struct LeaseRevokeSteps: SteppedRequest {
         lease = request.id
     }
 
-    mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> [UInt8]? {
+    mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> ResponseLayout? {
         if case .beginning = stage { try begin(applier) }
         if case .sorting(let unsorted) = stage {
             guard sort(unsorted, &budget) else { return nil }
@@ -37,7 +37,7 @@ struct LeaseRevokeSteps: SteppedRequest {
         applier.lessor.end(id: lease)
         var response = Etcdserverpb_LeaseRevokeResponse()
         response.header = Etcdserverpb_ResponseHeader(applier.header())
-        return try applier.encode(response)
+        return .bytes(try applier.encode(response))
     }
 
     private mutating func begin(_ applier: Applier) throws(EtcdError) {

@@ -7,9 +7,9 @@ import EtcdWireFormat
 ///
 /// The work is counted in keys, not in time, so that the same entries are always divided in the same places.
 protocol SteppedRequest {
-    /// Continues until `budget` is used up; the work done is taken off it. Returns the encoded response when all is
+    /// Continues until `budget` is used up; the work done is taken off it. Returns the response when all is
     /// done, nil when there is more to do.
-    mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> [UInt8]?
+    mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> ResponseLayout?
 }
 
 /// A request between two of its steps. They change it in place, because it may hold a million keys.
@@ -59,6 +59,7 @@ struct Deletion {
     private var next: [UInt8]
     private var deleted = 0
     private var previous: [[UInt8]] = []
+    private var postponed: ChunkedRange?
 
     init(_ request: DeleteRangeRequest) {
         self.request = request
@@ -68,7 +69,12 @@ struct Deletion {
     /// Deletes as many keys as the budget allows, and returns whether none is left.
     mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> Bool {
         guard budget > 0 else { return false }
-        if request.prevKV && applier.answers { previous += try applier.stored(from: next, to: request.end, budget) }
+        if request.prevKV && applier.answers {
+            if deleted == 0 {
+                postponed = try applier.postpone(RangeRequest(key: next, rangeEnd: request.rangeEnd), field: 3)
+            }
+            if postponed == nil { previous += try applier.stored(from: next, to: request.end, budget) }
+        }
         let step = applier.store.deleteRange(key: next, end: request.end, limit: budget)
         deleted += step.deleted
         budget = max(0, budget - step.deleted - 1)
@@ -77,11 +83,11 @@ struct Deletion {
         return false
     }
 
-    /// The encoded response.
-    func response(_ header: ResponseHeader) -> [UInt8] {
+    func response(_ header: ResponseHeader) -> ResponseLayout {
         var writer = DeleteRangeResponseWriter(header: header, deleted: Int64(deleted))
         for pair in previous { pair.withUnsafeBytes { writer.append(previous: $0) } }
-        return writer.finish().bytes
+        let bytes = writer.finish().bytes
+        return postponed.map { .previous(head: bytes, $0) } ?? .bytes(bytes)
     }
 }
 
@@ -95,7 +101,7 @@ struct DeleteRangeSteps: SteppedRequest {
         self.request = request
     }
 
-    mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> [UInt8]? {
+    mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> ResponseLayout? {
         var deletion = if let rest = self.deletion { rest } else { begin(applier, budget) }
         self.deletion = nil
         let isDone = try applier.withinTransaction(&budget) { (budget) throws(EtcdError) in
@@ -107,7 +113,7 @@ struct DeleteRangeSteps: SteppedRequest {
             return nil
         }
         applier.endTransaction()
-        return applier.answers ? deletion.response(applier.header()) : []
+        return applier.answers ? deletion.response(applier.header()) : .bytes([])
     }
 
     private func begin(_ applier: Applier, _ budget: Int) -> Deletion {
@@ -140,7 +146,7 @@ struct TxnSteps: SteppedRequest {
         execution = TxnExecution(request)
     }
 
-    mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> [UInt8]? {
+    mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> ResponseLayout? {
         if case .deciding = stage {
             guard execution.decide(on: applier.reads, &budget) else { return nil }
             defer { applier.countReads(&execution) }
@@ -161,7 +167,7 @@ struct TxnSteps: SteppedRequest {
         guard let responses else { return nil }
         applier.endTransaction()
         if operations > 1 { applier.counts.transactions += 1 }
-        return applier.answers ? TxnExecution.encode(responses, header: applier.header()) : []
+        return applier.answers ? ResponseLayout(responses, header: applier.header()) : .bytes([])
     }
 
     private mutating func run(
@@ -183,7 +189,7 @@ struct TxnSteps: SteppedRequest {
                 return nil
             }
             let header = ResponseHeader(revision: applier.store.visibleRevision)
-            return (.deleteRange, applier.answers ? current.response(header) : [])
+            return (.deleteRange, applier.answers ? current.response(header) : .bytes([]))
         }
         self.deletion = deletion
         guard let responses else { return nil }

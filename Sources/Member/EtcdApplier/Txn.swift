@@ -243,20 +243,28 @@ struct TxnExecution {
     /// transaction made.
     struct Responses {
         var succeeded: Bool
-        var answers: [(TxnResponseWriter.Operation, [UInt8])] = []
+        var answers: [ResponseLayout.Operation] = []
     }
 
-    static func encode(_ responses: Responses, header: ResponseHeader) -> [UInt8] {
-        var writer = TxnResponseWriter(header: header, succeeded: responses.succeeded)
-        for (operation, answer) in responses.answers { writer.append(operation, response: answer) }
-        return writer.finish().bytes
+    /// The response to a `request` that only reads.
+    mutating func read(
+        _ request: TxnRequest, header: ResponseHeader, _ body: (RangeRequest) throws(EtcdError) -> ResponseLayout
+    ) throws(EtcdError) -> ResponseLayout {
+        let responses = try run(request) { (operation) throws(EtcdError) in
+            guard case .range(let range) = operation else {
+                invariantFailure("a transaction that was found to be read-only writes")
+            }
+            return (.range, try body(range))
+        }
+        guard let responses else { invariantFailure("a transaction that only reads is run in one piece") }
+        return ResponseLayout(responses, header: header)
     }
 
     /// Runs the operations of `request` in order. `execute` runs one range, put or delete, and returns nil when it has
     /// to be called again for the rest. Then this returns nil too, and the next call continues there.
     mutating func run(
         _ request: TxnRequest,
-        execute: (RequestOp) throws(EtcdError) -> (TxnResponseWriter.Operation, [UInt8])?
+        execute: (RequestOp) throws(EtcdError) -> ResponseLayout.Operation?
     ) throws(EtcdError) -> Responses? {
         if levels.isEmpty {
             position = 0
@@ -278,7 +286,7 @@ struct TxnExecution {
             } else {
                 let responses = levels.removeLast().responses
                 if levels.isEmpty { return responses }
-                levels[last - 1].responses.answers.append((.txn, Self.encode(responses, header: ResponseHeader())))
+                levels[last - 1].responses.answers.append((.txn, ResponseLayout(responses, header: ResponseHeader())))
             }
         }
     }
@@ -363,14 +371,9 @@ package enum TxnQuery {
         try execution.check(request, on: view) { _ in true }
         var header = header
         header.revision = view.currentRevision
-        let responses = try execution.run(request) { (operation) throws(EtcdError) in
-            guard case .range(let range) = operation else {
-                invariantFailure("a transaction that was found to be read-only writes")
-            }
+        return try execution.read(request, header: header) { range throws(EtcdError) in
             ranges += 1
-            return (.range, try RangeQuery.run(range, on: view, header: ResponseHeader()))
-        }
-        guard let responses else { invariantFailure("a transaction that only reads is run in one piece") }
-        return TxnExecution.encode(responses, header: header)
+            return .bytes(try RangeQuery.run(range, on: view, header: ResponseHeader()))
+        }.head
     }
 }

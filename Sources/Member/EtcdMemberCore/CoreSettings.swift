@@ -1,3 +1,4 @@
+import EtcdApplier
 import EtcdMembership
 
 extension MemberCore {
@@ -28,6 +29,7 @@ extension MemberCore {
         /// etcd's default.
         package static let usualCatchUpEntries: UInt64 = 5_000
         var snapshotBytes = MemberCore.snapshotBytes
+        var inlineReads = InlineReads()
 
         package init(
             memberID: UInt64, electionMilliseconds: Int64, electionTicks: Int, quotaBytes: Int64,

@@ -173,6 +173,7 @@ package final class MemberCore {
 
     private func prepareApplier() {
         applier.observer = applyObserver
+        applier.inlineReads = settings.inlineReads
         applier.leavesOthersUnanswered = !answersOthers
     }
 

@@ -140,6 +140,7 @@ extension DataDirectory {
             surroundings.thresholds.catchesUpFromWAL
             ?? (settings.catchUpEntries >= MemberCore.Settings.usualCatchUpEntries)
         settings.snapshotBytes = surroundings.thresholds.snapshotBytes
+        settings.inlineReads = surroundings.thresholds.inlineReads
         settings.leaseCheckpoints = configuration.leaseCheckpoints.recorded
         return MemberCore(
             settings: settings,

@@ -1,3 +1,4 @@
+import EtcdApplier
 import EtcdDataDirectory
 import EtcdRaft
 
@@ -5,6 +6,7 @@ import EtcdRaft
 /// and short logs take the code paths of large ones.
 package struct MemberThresholds: Sendable {
     package var store = StoreThresholds()
+    package var inlineReads = InlineReads()
     /// The bytes of applied entries that make a snapshot due.
     package var snapshotBytes = MemberCore.snapshotBytes
     /// Raft's bytes of entries in one message, bytes handed out to be applied, and messages in flight; nil for its

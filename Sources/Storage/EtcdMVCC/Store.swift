@@ -273,6 +273,23 @@ public final class Store {
         }
     }
 
+    /// The stored bytes of up to `limit` key-values of a range (0 for all), by the index. Counting stops above `most`.
+    package func storedBytes(key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, upTo most: Int) -> Int {
+        guard let end else {
+            return key.withUnsafeBytes { index.reader.state(of: $0, at: revision > 0 ? revision : .max) }?.storedCount
+                ?? 0
+        }
+        var (bytes, count) = (0, 0)
+        // The read that follows reports a refusal.
+        try? withRange(key, end) { (range) throws(StoreError) in
+            try reader.scanKeys(range, at: revision) {
+                (bytes, count) = (bytes + $0.encodedCount, count + 1)
+                return bytes <= most && count != limit
+            }
+        }
+        return bytes
+    }
+
     /// The revisions of `key` now. They come from the index, so nothing is read from the backend.
     package func revisions(of key: [UInt8]) -> KeyRevisions {
         guard let state = key.withUnsafeBytes({ index.reader.state(of: $0, at: .max) }) else { return KeyRevisions() }
@@ -324,6 +341,13 @@ public final class Store {
         invariant(!isWriting || before != nil, "a view is taken between transactions, or within a long one")
         return StoreView(
             index: before ?? index.snapshot(), backend: backend.view(), currentRevision: currentRevision,
+            compactedRevision: compactedRevision, isCompacting: compaction != nil)
+    }
+
+    /// The store with the changes of the open transaction so far, for that transaction's response alone.
+    package func viewWithPendingChanges() -> StoreView {
+        StoreView(
+            index: index.snapshot(), backend: backend.view(), currentRevision: visibleRevision,
             compactedRevision: compactedRevision, isCompacting: compaction != nil)
     }
 

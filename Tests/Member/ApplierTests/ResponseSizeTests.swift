@@ -53,21 +53,14 @@ import Testing
     }
 
     @Test(arguments: [
-        ("txn if version of x = 0 then put x v else get b", [2, 2]),
-        ("txn if version of x = 0 then put y v else get a end=0", [3, 3]),
-        ("txn if version of x = 1 then put y v else get a end=0", [15, 15]),
-        ("txn if value of a = v then delete a end=e prev else get c", [4, 4]),
-        ("txn then ( txn if version of x = 1 then get a end=0 else get d )", [8, 8]),
-        ("txn if version of a > 0 then put a v else get a end=0", [3, 3]),
-        ("txn if version of x to y = 0 then put z v else get a end=0", [3, 3]),
-        // The second loses the race.
-        ("txn if version of x = 0 then put x v else get a end=0", [3, 15]),
-        ("delete a end=e prev", [15, 15]),
+        ("txn if version of x = 0 then put x v else get b", 2),
+        ("txn if version of x = 0 then put x v else get a end=0", 3 + 2), ("delete a end=e prev", 3 + 2),
+        ("txn then get d ; get d ; get d ; put d v prev", 3 + 8),
     ])
-    func aLargeBranchCountsOnlyIfItIsLikely(request: String, kilobytes: [Int]) throws {
+    func aWriteClaimsAtMostWhatTheApplierReadsAndOnePair(request: String, kilobytes: Int) throws {
         var words = Words(request)
-        let (forecast, write, view) = (ResponseForecast(eitherBranch: 3_000), words.operation(), try view())
-        #expect(kilobytes.map { _ in forecast.bytes(for: write, on: view) / 1_000 } == kilobytes)
+        let claim = InlineReads(bytes: 3_000, bytesEach: 10).claim(for: words.operation(), on: try view(), pairs: .max)
+        #expect(claim / 1_000 == kilobytes)
     }
 
     @Test func aMeasurementStopsAfterItsSteps() throws {

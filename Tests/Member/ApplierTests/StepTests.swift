@@ -18,11 +18,12 @@ import Testing
         let stepped = try Member()
         for number in 1...120 as ClosedRange<UInt64> {
             let entry = RandomRequests.entry(number, &random)
-            let expected = try #require(whole.apply(entry))
+            let expected = try #require(try whole.apply(entry))
             #expect(try stepped.applyInSteps(entry, &random) == expected, "seed \(seed), entry \(number)")
         }
         #expect(try stepped.state() == whole.state())
         #expect(stepped.pauses > 100, "most requests take several steps")
+        #expect(stepped.chunkedResponses > 0 && whole.chunkedResponses == 0)
     }
 }
 
@@ -33,6 +34,7 @@ private final class Member {
     /// The entries since the last commit of the backend.
     private var uncommitted: [Entry] = []
     private(set) var pauses = 0
+    private(set) var chunkedResponses = 0
 
     /// What an entry brings about for those who wait for it and those who watch.
     struct Effects: Equatable {
@@ -46,13 +48,14 @@ private final class Member {
         applier = try Transcript.open(disk)
     }
 
-    func apply(_ entry: Entry) -> Effects? {
-        applier.apply(entry, now: 0).map(effects)
+    func apply(_ entry: Entry) throws -> Effects? {
+        try applier.apply(entry, now: 0).map(effects)
     }
 
     func applyInSteps(_ entry: Entry, _ random: inout SplitMix64) throws -> Effects? {
         uncommitted.append(entry)
         let before = applier.store.view()
+        applier.inlineReads = InlineReads(bytes: Int.random(in: 0...300, using: &random), bytesEach: 0)
         var crashes = Int.random(in: 0..<20, using: &random) == 0 ? 1 : 0
         while true {
             var budget = Int.random(in: 1...9, using: &random)
@@ -61,7 +64,7 @@ private final class Member {
                     try applier.backend.commitNow()
                     uncommitted = []
                 }
-                return outcome.map(effects)
+                return try outcome.map(effects)
             }
             pauses += 1
             // Half a request is neither seen by anybody nor written to the file.
@@ -79,10 +82,15 @@ private final class Member {
         }
     }
 
-    private func effects(_ outcome: Applier.Outcome) -> Effects {
+    private func effects(_ outcome: Applier.Outcome) throws -> Effects {
         var effects = Effects(changes: applier.takeCommits().flatMap { $0.changes.map(\.encodedKeyValue) })
         switch outcome.reply {
         case .message(let bytes), .whenCompacted(_, let bytes): effects.answer = bytes
+        case .chunked(let answer):
+            chunkedResponses += 1
+            while try !answer.prepare(pairs: 5) {}
+            _ = answer.move(to: applier.store.view())
+            while answer.unwritten > 0 { effects.answer += try answer.nextChunk(40) }
         case .failure(let error): effects.error = error
         case .storeV2: Issue.record("an answer to a request that nobody made")
         }
@@ -164,7 +172,10 @@ private enum RandomRequests {
         for _ in 0..<Int.random(in: 0...12, using: &random) {
             let key = key(&random)
             guard written.insert(key).inserted else { continue }
-            request.success.append(.put(PutRequest(key: key, value: [UInt8(depth)], lease: lease)))
+            var put = PutRequest(key: key, value: [UInt8(depth)], lease: lease)
+            put.prevKV = Bool.random(using: &random)
+            request.success.append(.put(put))
+            if !put.prevKV { request.success.append(.range(RangeRequest(key: key, rangeEnd: [0]))) }
         }
         request.failure.append(.deleteRange(deletion(&random)))
         request.failure.append(.range(RangeRequest(key: key(&random), rangeEnd: [0])))

@@ -173,6 +173,7 @@ struct Transcript {
         #expect(outcome.requestID == id)
         switch outcome.reply {
         case .failure(let error): lines.append("error \(error.code): \(error)")
+        case .chunked: lines.append("in chunks")
         case .storeV2(let result): lines.append("version 2: \(result)")
         case .message(let bytes), .whenCompacted(_, let bytes):
             // The header is the first field of every response.

@@ -99,6 +99,7 @@ package final class WatchLoop {
     package var watcherCount: Int { hub.watcherCount }
     /// The watchers that have yet to read from the store what they missed.
     package var slowWatcherCount: Int { hub.slowWatcherCount }
+    package var splitCount: Int { hub.splitCount }
     package var readsCompactedHistory: Bool { hub.readsCompactedHistory }
 
     /// When the next turn is due if no event arrives; 0 for at once.

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdApplier
 
 extension MemberLoop {
     /// Whose turn a request takes when it has to wait. Users take turns, and so do the connections of each.
@@ -59,6 +60,8 @@ extension MemberLoop {
         package var ticket: UInt32
         package var kind: RaftRequestView.Kind
         package var reply: Result<[UInt8], EtcdError>
+        /// The whole response, if `reply` has only its head.
+        package var chunked: ReadAnswer?
         /// When the request came and when it was proposed, by the owner's finer clock. A request that was not proposed has 0.
         package var arrival: Int64
         package var proposed: Int64

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdApplier
 import EtcdRaftMessages
 
 /// Requests for the log, from their arrival to their response.
@@ -14,9 +15,12 @@ struct RequestQueue {
         /// On a follower, the flight that ends with this request.
         var flight: UInt64?
 
-        func answer(_ reply: Result<[UInt8], EtcdError>, _ answers: inout MemberLoop.Answers) {
+        func answer(
+            _ reply: Result<[UInt8], EtcdError>, chunked: ReadAnswer? = nil, _ answers: inout MemberLoop.Answers
+        ) {
             answers.add(
-                MemberLoop.Answer(ticket: ticket, kind: kind, reply: reply, arrival: arrival, proposed: proposed),
+                MemberLoop.Answer(
+                    ticket: ticket, kind: kind, reply: reply, chunked: chunked, arrival: arrival, proposed: proposed),
                 to: origin)
         }
     }
@@ -276,6 +280,7 @@ struct RequestQueue {
             switch outcome.reply {
             case .message(let message), .whenCompacted(_, let message): waiter.answer(.success(message), &answers)
             case .failure(let error): waiter.answer(.failure(error), &answers)
+            case .chunked(let answer): waiter.answer(.success(answer.head), chunked: answer, &answers)
             case .storeV2: waiter.answer(.failure(.answerOfAnotherKind), &answers)
             }
         }

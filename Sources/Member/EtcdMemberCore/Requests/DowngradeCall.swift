@@ -39,7 +39,7 @@ struct DowngradeCall {
                 context.add(.propose(core.downgradeEntry(target, id: id, own), id: id) { next(.applied($0)) })
             case .applied(.message(let response)): context.answer(reply, .success(response))
             case .caughtUp(let error?), .applied(.failure(let error)): throw error
-            case .applied(.whenCompacted), .applied(.storeV2): throw .answerOfAnotherKind
+            case .applied(.chunked), .applied(.whenCompacted), .applied(.storeV2): throw .answerOfAnotherKind
             }
         } catch {
             context.answer(reply, .failure(error))

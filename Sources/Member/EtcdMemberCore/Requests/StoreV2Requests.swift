@@ -89,7 +89,7 @@ struct StoreV2Requests {
             releaseHeld(&context)
         case .applied(.storeV2(let result), let reply): context.conclude(reply, result)
         case .applied(.failure(let error), let reply): context.conclude(reply, .failure(StoreV2Error(error)))
-        case .applied(.message, let reply), .applied(.whenCompacted, let reply):
+        case .applied(.message, let reply), .applied(.chunked, let reply), .applied(.whenCompacted, let reply):
             context.conclude(reply, .failure(StoreV2Error(EtcdError.answerOfAnotherKind)))
         case .heard(let id, let outcome):
             let reads: Bool? = if case .readsStoreV2(let answer) = outcome { answer } else { nil }

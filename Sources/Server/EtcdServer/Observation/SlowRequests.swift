@@ -73,7 +73,7 @@ final class SlowRequests: Sendable {
         switch reply {
         case .message(let message), .whenCompacted(_, let message):
             fields["response"] = .string("size:\(message.count)")
-        case .storeV2: break
+        case .chunked, .storeV2: break
         case .failure(let error):
             fields["response"] = ""
             fields["error"] = .string(error.message)

@@ -22,8 +22,7 @@ final class KeyValueService: Sendable {
     /// A range of more pairs than this is read on a reader's thread, so that the event loop's other calls do not wait.
     private static let pairsOnEventLoop = DiskReads.pairsAsked
 
-    /// The size of a write's response is found on the event loop if the index has no more pairs than this for it: a
-    /// fraction of a millisecond.
+    /// How many pairs of the index the event loop looks at for the size of a response: a fraction of a millisecond.
     private static let pairsMeasuredOnEventLoop = 8_192
 
     let large: LargeReads
@@ -32,7 +31,6 @@ final class KeyValueService: Sendable {
     private let status: MemberStatus
     private let publisher: StorePublisher
     private let prefetcher: Prefetcher
-    private let forecast = ResponseForecast()
     private let limits: Limits
     private let reads: ReadObservation
     private let releases: PeerReleases
@@ -382,39 +380,8 @@ final class KeyValueService: Sendable {
         _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, as write: RequestOp, cost: Int,
         _ call: UnaryCall
     ) {
-        var size = ResponseSize(
-            on: publisher.latest(), pairs: Self.pairsMeasuredOnEventLoop, ceiling: forecast.eitherBranch)
-        if let bytes = size.of(write), bytes <= forecast.eitherBranch {
-            return propose(kind, request, cost: cost, call, responseBytes: bytes)
-        }
-        measure(write, call) { [self] bytes in
-            guard bytes > forecast.eitherBranch else {
-                return propose(kind, request, cost: cost, call, responseBytes: bytes)
-            }
-            large.admit(call, bytes: bytes) { [self] claim in
-                // The writes that it has waited for may have left it little to return.
-                measure(write, call) { [self] now in
-                    claim.resize(to: large.claimed(for: min(bytes, now)))
-                    call.answering { try propose(kind, request, cost: cost, call, response: claim) }
-                }
-            }
-        }
-    }
-
-    /// `body` runs on the call's event loop.
-    private func measure(_ write: RequestOp, _ call: UnaryCall, _ body: @escaping @Sendable (_ bytes: Int) -> Void) {
-        large.readers.submit { [self] _ in
-            let bytes = forecast.bytes(for: write, on: publisher.latest())
-            call.eventLoop.execute { [self] in
-                body(bytes)
-                batcher(call).flush()
-            }
-        }
-    }
-
-    private func propose(
-        _ kind: RaftRequestView.Kind, _ request: some LogRequest, cost: Int, _ call: UnaryCall, responseBytes: Int
-    ) {
+        let responseBytes = InlineReads().claim(
+            for: write, on: publisher.latest(), pairs: Self.pairsMeasuredOnEventLoop)
         guard responseBytes > RequestMemory.smallMessage else {
             return call.answering { try propose(kind, request, cost: cost, call) }
         }

@@ -42,6 +42,13 @@ final class LargeReads: Sendable {
         UnaryRead(call, self, diskReads, confirm, observe, make).begin()
     }
 
+    /// Sends the response to a write. That has waited for its `claim` before it was applied, and does not wait again with a view.
+    func send(_ answer: ReadAnswer, to call: UnaryCall, claim: SharedBudget.Claim?) {
+        guard !call.isCancelled else { return }
+        UnaryRead(call, self, .few, {}, { _ in }, { _ in answer })
+            .begin(with: claim ?? memory.budget.adopt(Self.chunkBytes, for: call.connectionNumber))
+    }
+
     /// The result of preparing a read, reported when the length of its response is known.
     struct Outcome {
         /// When it began, in nanoseconds of the monotonic clock.
@@ -115,7 +122,8 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         self.make = make
     }
 
-    func begin() {
+    func begin(with claim: SharedBudget.Claim? = nil) {
+        self.claim = claim
         call.onCancel { [self] _ in isOver.store(true, ordering: .relaxed) }
         prepare()
     }
@@ -131,7 +139,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
                 } else {
                     let view = reads.publisher.latest()
                     answer = try make(view)
-                    release = ViewRelease(view, reads, connection: call.connectionNumber)
+                    release = ViewRelease(answer.ranges.first?.view ?? view, reads, connection: call.connectionNumber)
                 }
                 self.answer = answer
                 let isPrepared = try answer.prepare()

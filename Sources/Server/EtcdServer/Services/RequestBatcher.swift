@@ -142,6 +142,10 @@ final class RequestBatcher: @unchecked Sendable {
                 // The connection counts the response once it is queued.
                 defer { withExtendedLifetime(waiting.response) {} }
                 noteStages(of: answer, waiting, durable: durable, applied: applied)
+                if let chunked = answer.chunked {
+                    needs.large.send(chunked, to: waiting.call, claim: waiting.response)
+                    continue
+                }
                 if let then = waiting.then {
                     then(answer.reply)
                     continue
@@ -225,6 +229,7 @@ final class RequestBatchers: Sendable {
         var status: MemberStatus
         var stages: StageMetrics
         var slow: SlowRequests
+        var large: LargeReads
     }
 
     private let batchers: [RequestBatcher]

@@ -170,7 +170,7 @@ final class RunningMember: @unchecked Sendable {
         let batchers = RequestBatchers(
             Array(group.makeIterator()), authority: authority,
             needs: RequestBatchers.Needs(
-                member: member, status: status, stages: metrics.stages, slow: observation.slow))
+                member: member, status: status, stages: metrics.stages, slow: observation.slow, large: large))
         let storeV2 = configuration.v2.isEnabled ? StoreV2Observation(metrics.storeV2) : nil
         http = HTTPService(
             batchers: batchers, member: member, status: status, metrics: metrics, settings: configuration.http,

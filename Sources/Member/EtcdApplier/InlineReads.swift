@@ -1,0 +1,56 @@
+import EtcdAPI
+import EtcdMVCC
+
+/// How many bytes of pairs the applier reads for the response to one write. All later entries wait meanwhile, so an operation that
+/// needs more keeps a view of the store instead, and is sent in chunks like a large read.
+package struct InlineReads: Sendable {
+    /// For all operations together: about a millisecond.
+    var bytes: Int
+    /// Beyond that, for each: less than a view costs.
+    let bytesEach: Int
+
+    package init(bytes: Int = 1 << 20, bytesEach: Int = 8 << 10) { (self.bytes, self.bytesEach) = (bytes, bytesEach) }
+
+    /// The memory to claim for the response to `write`, whichever branches it takes. Looks at no more than `pairs` in the index.
+    package func claim(for write: RequestOp, on view: StoreView, pairs: Int) -> Int {
+        var size = ResponseSize(on: view, pairs: pairs, ceiling: bytes)
+        let whole = size.of(write) ?? .max
+        // A chunk holds at least one pair.
+        return whole <= bytes ? whole : bytes + Self.reads(in: write) * bytesEach + size.longestPair
+    }
+
+    private static func reads(in operation: RequestOp) -> Int {
+        switch operation {
+        case .none: 0
+        case .range: 1
+        case .put(let put): put.prevKV ? 1 : 0
+        case .deleteRange(let deletion): deletion.prevKV ? 1 : 0
+        case .txn(let txn):
+            max(txn.success.reduce(0) { $0 + reads(in: $1) }, txn.failure.reduce(0) { $0 + reads(in: $1) })
+        }
+    }
+}
+
+extension Applier {
+    /// The pairs that `request` finds at this point of the open transaction, to be read later. Nil if they are to be read now.
+    func postpone(_ request: RangeRequest, field: Int = ChunkedRange.usualField) throws(EtcdError) -> ChunkedRange? {
+        guard answers, !request.countOnly else { return nil }
+        let allowed = max(inlineReads.bytes - bytesReadInline, inlineReads.bytesEach)
+        let bytes = store.storedBytes(
+            key: request.key, end: request.end, revision: request.revision, limit: request.readLimit, upTo: allowed)
+        guard bytes > allowed else {
+            bytesReadInline += bytes
+            return nil
+        }
+        let range = try ChunkedRange(request, on: store.viewWithPendingChanges(), field: field)
+        let changes = store.pendingChanges.count
+        if changes > 0, request.revision <= 0 { readsWithinRevision.append((range, changes)) }
+        return range
+    }
+
+    /// No later view shows what a read found between two changes of one revision.
+    func endReads(of commit: Commit) {
+        bytesReadInline = 0
+        while let (range, changes) = readsWithinRevision.popLast() { range.keepsView = changes < commit.changes.count }
+    }
+}
