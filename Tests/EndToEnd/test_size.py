@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import random
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -167,6 +168,50 @@ def test_a_compaction_just_under_the_quota_raises_no_alarm(cluster_with):
     compact(member)
     member.put("after")
     assert not member.ask("Maintenance.Alarm").alarms
+
+
+UNEQUAL = {
+    "medium": [random.Random(seed).randrange(5_000, 70_000) for seed in range(1_500)],
+    "large": [random.Random(seed).randrange(100_000, 1_400_000) for seed in range(100)],
+    "growing": list(range(100_000, 1_400_000, 13_000)),
+}
+
+
+@pytest.mark.parametrize("sizes", UNEQUAL)
+@pytest.mark.parametrize(("writer", "room"), [(OURS, 2 << 20), (GO, 12 << 20)])
+def test_kept_values_of_unequal_sizes_take_no_compaction_over_the_quota(cluster_with, writer, room, sizes):
+    """Some of their leaves also hold garbage, and the others keep the freed pages apart. Those of etcd have megabytes."""
+    (member,) = cluster_with(writer).members
+    for number, size in enumerate(UNEQUAL[sizes]):
+        member.put(f"small{number if number % 2 else 0}")
+        member.ask("KV.Put", key=b"large%d" % number, value=bytes(size))
+    member.ask("KV.Compact", revision=2, physical=True)
+    member.options["quota-backend-bytes"] = member.ask("Maintenance.Status").dbSize + room
+    member.stop()
+    member.kind = OURS
+    member.start()
+    assert compact(member) < member.options["quota-backend-bytes"]
+
+
+def test_the_responses_to_racing_writes_take_no_memory_for_their_lists(cluster_with):
+    (member,) = cluster_with(OURS).members
+    write(member, range(3_000))
+    member.ask("KV.Compact", revision=2, physical=True)
+    everything = {"key": b"k", "range_end": b"l"}
+
+    def write_and_list(number):
+        put = {"request_put": {"key": b"k%06d" % number, "value": b"new"}}
+        response = member.ask("KV.Txn", success=[put, {"request_range": everything}])
+        pairs = response.responses[1].response_range.kvs
+        assert len(pairs) == 3_000
+        assert max(pair.mod_revision for pair in pairs) == pairs[number].mod_revision == response.header.revision
+        return resident_anonymous(member)
+
+    before = resident_anonymous(member)
+    with ThreadPoolExecutor(30) as pool:
+        assert max(pool.map(write_and_list, range(30))) - before < 10 * 3_000 * VALUE
+    deleted = member.ask("KV.DeleteRange", **everything, prev_kv=True)
+    assert [len(pair.value) for pair in deleted.prev_kvs] == [3] * 30 + [VALUE] * 2_970
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="it takes another process's pages")

@@ -114,6 +114,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case prefetchesOneBranch
     /// Compacts beside a snapshot as if there were no quota.
     case compactsIntoQuota
+    /// Loses a change of a leaf that a compaction moves back from the end of the file.
+    case losesReturningLeaf
     /// Forgets the first events that are due after watchers have left a scan that waits for the disk.
     case losesEventsAtSplit
     /// Stops a comparison that is made in steps before the end of its range.
@@ -131,7 +133,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .keepsOldPermissions: .permissions
         case .renewsWithoutQuorum, .revokesAsFormerLeader: .longLeases
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
-        case .trustsSnapshotFile, .outwaitsCompaction, .compactsIntoQuota: .filling
+        case .trustsSnapshotFile, .outwaitsCompaction, .compactsIntoQuota, .losesReturningLeaf: .filling
         case .hashesDroppedRecords: .sparse
         case .comparesPartOfRange: .lists
         case .losesCompactedEvents, .cancelsLaggingWatchers, .losesEventsAtSplit: .sharedStreams
@@ -192,6 +194,9 @@ extension MemberProcess {
             backend.put(
                 .meta, MetaKey.finishedCompactRevision,
                 RevisionKey(main: core.applier.store.compactedRevision, sub: 0).bytes)
+        case .losesReturningLeaf:
+            let first = backend.leavesOnBorrowedPages.first?.firstKey.withUnsafeBytes { RevisionKey($0) }
+            if let first { backend.deleteKeyValue(first) }
         case .countsCopies: core.history.record.confirmedRevision = 0
         case .revokesAsFormerLeader: revokeAsFormerLeader()
         case .keepsOldPermissions:

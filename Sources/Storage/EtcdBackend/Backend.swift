@@ -81,6 +81,8 @@ public final class Backend {
     /// Whether NOSPACE is raised: all writes wait for them, and no room is left to save.
     package var isOutOfSpace = false
     private var dropGrowth = DropGrowth()
+    private var borrowed: BorrowedPages?
+    package var leavesOnBorrowedPages: [MovedLeaf] { borrowed?.leaves ?? [] }
 
     let disk: any Disk
     let options: BackendOptions
@@ -362,7 +364,9 @@ public final class Backend {
         frozen = generation
         return CommitJob(
             generation: generation, offered: pace == .stopped ? [] : offeredDrops,
-            budget: dropLimits.budget(share: share, newBytes: generation.bytes), current: current, path: path)
+            budget: dropLimits.budget(share: share, newBytes: generation.bytes, fileSize: fileSize),
+            borrowed: borrowed ?? BorrowedPages(from: fileSize), current: current,
+            path: path)
     }
 
     /// Finishes a job that has run. Views made from now on read its writes from the file.
@@ -374,6 +378,7 @@ public final class Backend {
         if job.hasDrops {
             dropGrowth.note(moved: job.movedBytes, by: outcome.view.transaction.id, oldestRead: database.oldestRead)
             offeredDrops = Array(offeredDrops.dropFirst(job.takenDrops.load(ordering: .acquiring)))
+            borrowed = offeredDrops.isEmpty ? nil : outcome.borrowed
         }
         file = outcome.view
         fileSize = outcome.fileSize
@@ -407,7 +412,7 @@ public final class Backend {
     func adopt(_ view: FileView, of database: Database) -> FileView {
         defer { file = view }
         // The new file counts its transactions anew.
-        dropGrowth = DropGrowth()
+        (dropGrowth, borrowed) = (DropGrowth(), nil)
         fileSize = database.fileSize
         sizeInUse = database.sizeInUse
         return file

@@ -9,6 +9,7 @@ public final class CommitJob: Sendable {
     private let generation: FrozenGeneration
     private let offered: [RevisionKey]
     private let budget: DropBudget
+    private let borrowed: BorrowedPages
     /// How many of the offered drops the commit has taken.
     let takenDrops = Atomic(0)
     private let moved = Atomic(0)
@@ -17,9 +18,10 @@ public final class CommitJob: Sendable {
     private let outcome = Mutex<CommitOutcome?>(nil)
 
     init(
-        generation: FrozenGeneration, offered: [RevisionKey], budget: DropBudget, current: CurrentDatabase, path: String
+        generation: FrozenGeneration, offered: [RevisionKey], budget: DropBudget, borrowed: BorrowedPages,
+        current: CurrentDatabase, path: String
     ) {
-        (self.offered, self.budget) = (offered, budget)
+        (self.offered, self.budget, self.borrowed) = (offered, budget, borrowed)
         self.generation = generation
         self.current = current
         self.path = path
@@ -40,6 +42,9 @@ public final class CommitJob: Sendable {
     package func run(entering: @escaping (CommitPhase?) -> Void) throws(BackendError) {
         let database = current.database
         defer { withExtendedLifetime(generation) {} }
+        var (borrowed, compacted) = (borrowed, WritableBucket?.none)
+        // Before the transaction begins, which frees the pages of the readers that have ended.
+        let returning = hasDrops ? borrowed.takeReturning(oldestRead: database.oldestRead) : []
         do throws(BoltError) {
             let transaction = try database.beginWrite()
             do throws(BoltError) {
@@ -49,8 +54,9 @@ public final class CommitJob: Sendable {
                         throw .missing(offered[0])
                     }
                     bucket.fillPercent = FrozenGeneration.sequentialFillPercent
+                    (bucket.listsMovesFrom, compacted) = (borrowed.start, bucket)
                     let before = bucket.unfoldedLeaves.kept
-                    takenDrops.store(try budget.spend(on: offered, in: bucket), ordering: .releasing)
+                    takenDrops.store(try budget.spend(on: offered, after: returning, in: bucket), ordering: .releasing)
                     moved.store(max(0, bucket.unfoldedLeaves.kept - before), ordering: .releasing)
                 }
             } catch {
@@ -62,7 +68,9 @@ public final class CommitJob: Sendable {
             throw current.damage.noting(.bolt(error))
         }
         let view = try FileView(database, path: path, damage: current.damage)
-        let result = CommitOutcome(view: view, fileSize: database.fileSize, sizeInUse: database.sizeInUse)
+        if let compacted { borrowed.note(compacted.movedLeaves, by: view.transaction.id) }
+        let result = CommitOutcome(
+            view: view, borrowed: borrowed, fileSize: database.fileSize, sizeInUse: database.sizeInUse)
         outcome.withLock { $0 = result }
     }
 
@@ -85,6 +93,7 @@ public final class CommitJob: Sendable {
 /// The file as a commit left it.
 struct CommitOutcome: Sendable {
     let view: FileView
+    let borrowed: BorrowedPages
     let fileSize: Int
     let sizeInUse: Int
 }

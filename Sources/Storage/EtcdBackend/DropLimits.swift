@@ -16,13 +16,16 @@ package struct DropLimits: Sendable {
     /// The bytes that one commit may move. Near the quota it takes the free pages, or a small part of the room that is left.
     func share(fileSize: Int, sizeInUse: Int) -> Int {
         let share = min(max(fileSize / 32, rewrittenBytes.lowerBound), rewrittenBytes.upperBound)
-        guard quota > fileSize else { return share }
-        return min(share, max((quota - fileSize) / 4, (fileSize - sizeInUse) / 2, 1))
+        return min(share, max(growth(of: fileSize), (fileSize - sizeInUse) / 2))
     }
 
+    private func growth(of fileSize: Int) -> Int { quota > fileSize ? max((quota - fileSize) / 4, 1) : .max }
+
     /// A commit of many `newBytes` takes as many old ones, or a compaction would never end on a slow disk.
-    func budget(share: Int, newBytes: Int) -> DropBudget {
-        DropBudget(rewritten: max(share, newBytes), read: 4 * max(rewrittenBytes.upperBound, newBytes))
+    func budget(share: Int, newBytes: Int, fileSize: Int) -> DropBudget {
+        DropBudget(
+            rewritten: max(share, newBytes), growth: max(growth(of: fileSize), newBytes),
+            read: 4 * max(rewrittenBytes.upperBound, newBytes))
     }
 }
 
@@ -32,14 +35,22 @@ struct DropBudget: Sendable {
     private static let group = 256
 
     let rewritten: Int
+    /// Beyond this, what is rewritten must fit into free pages. Scattered ones are of no use to a large leaf.
+    let growth: Int
     let read: Int
 
-    /// Removes the first of `drops` and returns how many: at least one, unless nothing may be rewritten.
-    func spend(on drops: [RevisionKey], in bucket: WritableBucket) throws(BoltError) -> Int {
+    /// Removes the first of `drops` and returns how many: at least one, unless the `returning` leaves take all that may be rewritten.
+    func spend(on drops: [RevisionKey], after returning: [MovedLeaf], in bucket: WritableBucket) throws(BoltError)
+        -> Int
+    {
         let (fetching, before) = (bucket.fetching, bucket.unfoldedLeaves)
+        try bucket.moveAgain(returning)
+        var (leaves, largest, room) = (bucket.unfoldedLeaves, 0, growth)
         for (done, drop) in drops.enumerated() {
-            let leaves = bucket.unfoldedLeaves
-            if leaves.kept - before.kept >= rewritten || leaves.read - before.read >= read { return done }
+            let last = bucket.unfoldedLeaves.read - leaves.read
+            if last > largest { (largest, room) = (last, max(growth, bucket.freeBytes(forLeavesOf: last) / 2)) }
+            leaves = bucket.unfoldedLeaves
+            if leaves.kept - before.kept >= min(rewritten, room) || leaves.read - before.read >= read { return done }
             if done % Self.group == 0 { fetching?.fetch(drops[done...].prefix(Self.group).map { ($0, 0) }) }
             guard try drop.withBytes({ (key) throws(BoltError) in try bucket.delete(key) }) else {
                 throw .missing(drop)

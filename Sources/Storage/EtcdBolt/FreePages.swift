@@ -49,6 +49,8 @@ struct FreePages {
     /// How many pages may be taken.
     var freeCount: UInt64 { spans.pageCount }
 
+    func freeCount(inRunsOf length: UInt64) -> UInt64 { spans.pageCount(inRunsOf: length) }
+
     /// How many pages the stored free list has: the free ones, those held back, and those freed by the transaction in
     /// progress.
     var storedCount: UInt64 { spans.pageCount + heldCount + freed.reduce(0) { $0 + $1.count } }
@@ -69,6 +71,7 @@ struct FreePages {
 
     /// Starts a transaction: pages that none of `readers` (states open for reading, ascending) can reach become free.
     mutating func begin(readers: [UInt64]) {
+        hint = 0
         let oldest = readers.first ?? .max
         while let first = takenLog.first, first.transaction <= oldest {
             for start in first.starts where takenBy[start] == first.transaction { takenBy[start] = nil }

@@ -163,7 +163,7 @@ extension Node {
     ///
     /// Leaves that overflow are cut otherwise than by bbolt, which reads them all the same. They take further elements while
     /// their last page has room. An element that fills its pages gets a leaf of its own, so that it is not written again when
-    /// a neighbour comes or goes.
+    /// a neighbour comes or goes, if the leaf before it loses as little by that.
     func cuts(pageSize: Int, fillPercent: Double) -> [(range: Range<Int>, size: Int)] {
         let percent = min(max(fillPercent, BoltLimit.fillPercents.lowerBound), BoltLimit.fillPercents.upperBound)
         let threshold = Int(Double(pageSize) * percent)
@@ -171,34 +171,33 @@ extension Node {
         var start = 0
         var rest = contentSize
         func wholePages(_ size: Int) -> Int { (size + pageSize - 1) / pageSize * pageSize }
-        while true {
+        func isSmallLoss(after size: Int, for large: Int) -> Bool {
+            wholePages(size) - size <= large / Self.unusedShare
+        }
+        func fillsPages(_ index: Int) -> Bool {
+            let size = Format.pageHeaderSize + entries[index].size
+            return isLeaf && size > pageSize && isSmallLoss(after: size, for: size)
+        }
+        repeat {
             let count = entries.count - start
-            if isLeaf, count > 1, case let size = Format.pageHeaderSize + entries[start].size, size > pageSize,
-                wholePages(size) - size <= size / Self.unusedShare
-            {
-                cuts.append((start..<start + 1, size))
-                rest -= entries[start].size
-                start += 1
-                continue
-            }
             // Positions in a page are 32 bits, so huge elements do not share one.
             let fewest = rest > Self.hugeContent ? 1 : BoltLimit.minimumElementsPerPage
             let fits = Format.pageHeaderSize + rest <= pageSize && count <= BoltLimit.elementsPerPage
-            if fits || count <= 2 * fewest { break }
+            let isLast = fits || count <= 2 * fewest
             var end = start
             var size = Format.pageHeaderSize
-            while end < entries.count - fewest && end - start < BoltLimit.elementsPerPage {
+            while end < entries.count - (isLast ? 0 : fewest) && end - start < BoltLimit.elementsPerPage {
                 let next = entries[end].size
+                if end > start, fillsPages(start) || fillsPages(end) && isSmallLoss(after: size, for: next) { break }
                 let room = isLeaf && size > pageSize ? wholePages(size) : threshold
-                if end - start >= fewest && size + next > room { break }
+                if !isLast && end - start >= fewest && size + next > room { break }
                 size += next
                 end += 1
             }
             cuts.append((start..<end, size))
             rest -= size - Format.pageHeaderSize
             start = end
-        }
-        cuts.append((start..<entries.count, Format.pageHeaderSize + rest))
+        } while start < entries.count
         return cuts
     }
 }

@@ -97,6 +97,9 @@ extension WritableBucket {
             let firstKey =
                 range.isEmpty ? ByteView(start: ByteView.nowhere, count: 0) : node.entries[range.lowerBound].keyView
             written.append(Entry(key: firstKey, child: run.start))
+            if node.isLeaf, node.hasShrunk, pages > 1, Int(run.start) * scope.pageSize >= listsMovesFrom {
+                movedLeaves.append(MovedLeaf(firstKey: firstKey.array, bytes: pages * scope.pageSize))
+            }
         }
         return written
     }

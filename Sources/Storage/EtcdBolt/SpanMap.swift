@@ -31,20 +31,20 @@ struct SpanMap {
         add(run)
     }
 
-    /// Takes `count` pages: from the run that starts at `near` when it is long enough, from a run of just that length, or
-    /// from the longest run. Nil when no run is long enough.
+    /// How many pages can be taken in runs of `length`.
+    func pageCount(inRunsOf length: UInt64) -> UInt64 {
+        startsByLength.reduce(0) { $0 + $1.key / length * length * UInt64($1.value.count) }
+    }
+
+    /// Takes `count` pages: from the run that starts at `near` when it is long enough, or from the shortest that is. Long runs are
+    /// left for large leaves, which would grow the file. Nil when no run is long enough.
     mutating func take(_ count: UInt64, near: UInt64) -> PageRun? {
         if let length = placeByStart[near]?.length, length >= count {
             return cut(PageRun(start: near, count: length), count)
         }
-        if let start = startsByLength[count]?.last {
-            return cut(PageRun(start: start, count: count), count)
-        }
-        guard let longest = startsByLength.keys.max(), longest > count, let start = startsByLength[longest]?.last
-        else {
-            return nil
-        }
-        return cut(PageRun(start: start, count: longest), count)
+        let shortest = startsByLength[count] != nil ? count : startsByLength.keys.lazy.filter { $0 > count }.min()
+        guard let shortest, let start = startsByLength[shortest]?.last else { return nil }
+        return cut(PageRun(start: start, count: shortest), count)
     }
 
     private mutating func cut(_ run: PageRun, _ count: UInt64) -> PageRun {

@@ -14,6 +14,9 @@ public final class WritableBucket {
     private var lastLeaf: Node?
     /// The bytes of the leaves that were unfolded, and about those that the commit writes again of what they held.
     package private(set) var unfoldedLeaves = (read: 0, kept: 0)
+    /// The commit lists in ``movedLeaves`` those that it writes at this offset in the file or beyond.
+    package var listsMovesFrom = Int.max
+    package internal(set) var movedLeaves: [MovedLeaf] = []
 
     /// How full pages are made when they are split, 0.1 to 1.0. The default suits keys in random order; ascending keys
     /// waste less with 0.9 or more.
@@ -280,7 +283,7 @@ extension WritableBucket {
     }
 
     /// The unfolded leaf where `key` is or belongs.
-    private func unfoldedLeaf(for key: ByteView) throws(BoltError) -> Node {
+    func unfoldedLeaf(for key: ByteView) throws(BoltError) -> Node {
         var node = try unfoldedRoot()
         var isLast = true
         var depth = 0
