@@ -7,7 +7,7 @@ import EtcdWireFormat
 /// so that little of a large range is in memory at a time and each pair is read once.
 ///
 /// For a range in key order it holds the next key, and 8 bytes for each leased pair when values are not wanted. For a
-/// sorted or filtered range it holds 48 bytes for each pair, and its key when values are not wanted.
+/// sorted or filtered range it holds 48 bytes for each pair up to twice its limit, and its key when values are not wanted.
 /// Used by one thread at a time.
 package final class ChunkedRange: @unchecked Sendable {
     /// How many pairs one step looks at: a few milliseconds of work at most, so that other calls get their turn.
@@ -50,7 +50,6 @@ package final class ChunkedRange: @unchecked Sendable {
     /// Their fields of the response if values are omitted, since the index finds no key by its revision.
     private var fields = WireWriter()
     private var nextCandidate = 0
-    private var isSorted = false
     /// Where the last pair that was read by its revision was found.
     private var place = RevisionPlace()
 
@@ -128,7 +127,28 @@ package final class ChunkedRange: @unchecked Sendable {
     /// The most that ``heldBytes`` can become, if later keys are as long as those so far.
     package var mostHeldBytes: Int {
         let sorted = candidates.map { MemoryLayout<Candidate>.stride + fields.bytes.count / max(1, $0.count) } ?? 0
-        return heldBytes + unseen * max(sorted, request.keysOnly ? MemoryLayout<Int64>.stride : 0)
+        return heldBytes + Self.held(of: unseen, request)
+            * max(sorted, request.keysOnly ? MemoryLayout<Int64>.stride : 0)
+    }
+
+    /// About the most that `request` would hold for sorting or filtering, by its current keys and the length of the first.
+    static func sortingBytes(of request: RangeRequest, on view: StoreView) -> Int {
+        guard request.needsWholeRange, !request.countOnly, let end = request.end,
+            let count = try? view.range(key: request.key, end: end, countOnly: true, visit: { _ in }).count, count > 0
+        else { return 0 }
+        var each = MemoryLayout<Candidate>.stride
+        if request.omitsValues {
+            try? view.scanKeys(from: request.key, to: end, revision: 0) {
+                each += WireSize.alwaysBytes(2, withoutValue($0, lease: $0.hasLease ? .max : 0).encodedSizeWithoutValue)
+                return false
+            }
+        }
+        return held(of: count, request) * each
+    }
+
+    /// How many of `count` candidates are kept between two steps. With twice the limit, each is sorted about twice.
+    private static func held(of count: Int, _ request: RangeRequest) -> Int {
+        request.limit > 0 ? min(count, 2 * min(count, Int(clamping: request.limit))) : count
     }
 
     /// Measures part of the range, or sorts it. Returns true when that is done.
@@ -162,8 +182,10 @@ package final class ChunkedRange: @unchecked Sendable {
             guard left == 0 else { throw Self.changed }
             seenTo = next
         }
+        if let count = candidates?.count, !isPrepared, unseen == 0 || Self.held(of: count, request) < count {
+            try sortCandidates()
+        }
         if unseen > 0 { return false }
-        try sortCandidates()
         if !exchange(&isPrepared, with: true) { unwrittenBytes = length }
         return true
     }
@@ -382,13 +404,13 @@ package final class ChunkedRange: @unchecked Sendable {
 
     // MARK: Order
 
+    /// Sorts those so far, and keeps as many as the limit allows.
     private func sortCandidates() throws(EtcdError) {
-        guard !isSorted, var found = candidates else { return }
-        isSorted = true
+        guard var found = candidates else { return }
         candidates = []
         try sort(&found)
         let wanted = request.limit > 0 ? min(Int(clamping: request.limit), found.count) : found.count
-        more = wanted < found.count
+        more = more || wanted < found.count
         // A copy, since removing the others would not free their memory.
         if more { found = Array(found[..<wanted]) }
         if more, request.omitsValues {
@@ -399,6 +421,8 @@ package final class ChunkedRange: @unchecked Sendable {
             }
             fields = kept
         }
+        // Keys are sorted by their order of arrival, which the later ones continue.
+        if unseen > 0, request.sortTarget == .key, request.sortOrder == .descend { found.reverse() }
         length = found.reduce(0) { $0 + $1.size }
         candidates = found
     }

@@ -16,17 +16,18 @@ package struct InlineReads: Sendable {
         var size = ResponseSize(on: view, pairs: pairs, ceiling: bytes)
         let whole = size.of(write) ?? .max
         // A chunk holds at least one pair.
-        return whole <= bytes ? whole : bytes + Self.reads(in: write) * bytesEach + size.longestPair
+        return whole <= bytes ? whole : bytes + ownBytes(of: write, on: view) + size.longestPair
     }
 
-    private static func reads(in operation: RequestOp) -> Int {
-        switch operation {
+    /// What its operations take besides the bytes that they share.
+    private func ownBytes(of operation: RequestOp, on view: StoreView) -> Int {
+        func sum(_ branch: [RequestOp]) -> Int { branch.reduce(0) { $0 + ownBytes(of: $1, on: view) } }
+        return switch operation {
         case .none: 0
-        case .range: 1
-        case .put(let put): put.prevKV ? 1 : 0
-        case .deleteRange(let deletion): deletion.prevKV ? 1 : 0
-        case .txn(let txn):
-            max(txn.success.reduce(0) { $0 + reads(in: $1) }, txn.failure.reduce(0) { $0 + reads(in: $1) })
+        case .range(let range): bytesEach + ChunkedRange.sortingBytes(of: range, on: view)
+        case .put(let put): put.prevKV ? bytesEach : 0
+        case .deleteRange(let deletion): deletion.prevKV ? bytesEach : 0
+        case .txn(let txn): max(sum(txn.success), sum(txn.failure))
         }
     }
 }

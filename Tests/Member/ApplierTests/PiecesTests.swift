@@ -106,7 +106,7 @@ import Testing
         let view = try store().view()
         let answer = try ReadAnswer(RangeRequest(key: [0], rangeEnd: [0]), on: view, header: Self.header)
         while try !answer.prepare() {}
-        #expect(answer.heldBytes == 0)
+        #expect(answer.heldBytes == answer.head.count)
         while answer.unwritten > 0 { #expect(try answer.nextChunk(20_000).count < 101_000) }
     }
 

@@ -63,6 +63,17 @@ import Testing
         #expect(claim / 1_000 == kilobytes)
     }
 
+    @Test(arguments: [("", 4), ("limit=1", 2)])
+    func aSortHoldsAndClaimsTwiceItsLimit(limit: String, pairs: Int) throws {
+        var words = Words("get a end=0 sort=create order=descend \(limit)")
+        let (operation, view) = (words.operation(), try view())
+        guard case .range(let request) = operation else { throw EtcdError.keyNotFound }
+        let range = try ChunkedRange(request, on: view)
+        while try !range.prepare(pairs: 1) { #expect(range.heldBytes <= 48 * pairs) }
+        let claim = InlineReads(bytes: 0, bytesEach: 0).claim(for: operation, on: view, pairs: .max)
+        #expect(claim >= view.storedCount(of: request.key) + 48 * pairs)
+    }
+
     @Test func aMeasurementStopsAfterItsSteps() throws {
         #expect(try measure("get a end=0", pairs: 3) == nil)
         #expect(try measure("get a end=0 limit=3", pairs: 3) != nil)
