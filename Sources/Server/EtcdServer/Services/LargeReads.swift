@@ -20,8 +20,14 @@ final class LargeReads: Sendable {
     let readers: NIOThreadPool
     private let diskReaders: NIOThreadPool
     let publisher: StorePublisher
+    /// The member's; 0 or less for none.
+    let quota: Int
 
-    init(readers: NIOThreadPool, diskReaders: NIOThreadPool, memory: ResponseMemory, publisher: StorePublisher) {
+    init(
+        readers: NIOThreadPool, diskReaders: NIOThreadPool, memory: ResponseMemory, publisher: StorePublisher,
+        quota: Int
+    ) {
+        self.quota = quota
         self.readers = readers
         self.diskReaders = diskReaders
         self.memory = memory

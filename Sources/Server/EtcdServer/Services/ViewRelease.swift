@@ -6,16 +6,23 @@ import NIOCore
 /// quota instead, for as long as the client takes.
 ///
 /// The read goes on in the newest view. If its revision is compacted there, the rest of its response is queued at once, as etcd
-/// always does. Only a read that can do neither times out. Confined to the call's event loop from the first chunk on.
+/// always does. Only a read that can do neither ends: by a timeout, or before it would cause NOSPACE.
+/// Confined to the call's event loop from the first chunk on.
 final class ViewRelease: @unchecked Sendable {
     /// Well within the time for which a compaction waits for a reader.
     private static let interval = TimeAmount.milliseconds(100)
+
+    /// The eighths of the room under the quota that the file takes before a read that keeps its pages may use all memory for
+    /// responses, and before it ends. A compaction alone stops at six.
+    private static let eighths = (urgent: 2, last: 7)
 
     private let reads: LargeReads
     private let connection: UInt64
     private let maximumQueued: Int
     /// A later compaction frees pages of the view.
     private var compactedRevision: Int64
+    private var fileSize: Int
+    private var tooSlow: (@Sendable () -> Void)?
     private var isWaiting = false
     /// Whether a timeout has passed on this view. The next one ends the read.
     private var isOverdue = false
@@ -28,12 +35,12 @@ final class ViewRelease: @unchecked Sendable {
     init(_ view: StoreView, _ reads: LargeReads, connection: UInt64, maximumQueued: Int = .max) {
         (self.reads, self.connection) = (reads, connection)
         self.maximumQueued = maximumQueued
-        compactedRevision = Self.finishedCompaction(in: view)
+        (compactedRevision, fileSize) = (Self.finishedCompaction(in: view), view.fileSize)
     }
 
     /// Starts the timeouts, which run until ``end()``.
     func watch(on eventLoop: any EventLoop, link: LinkProgress?, tooSlow: @escaping @Sendable () -> Void) {
-        self.link = link
+        (self.link, self.tooSlow) = (link, tooSlow)
         timeout = ResponseTimeout(eventLoop, LargeReads.timeouts, link: link) { [weak self] in
             guard let self else { return }
             if exchange(&isOverdue, with: true) { return tooSlow() }
@@ -46,7 +53,7 @@ final class ViewRelease: @unchecked Sendable {
 
     func end() {
         timeout.take()?.end()
-        link = nil
+        (link, tooSlow) = (nil, nil)
     }
 
     private static func finishedCompaction(in view: StoreView) -> Int64 {
@@ -66,12 +73,17 @@ final class ViewRelease: @unchecked Sendable {
             isOverdue || view.compactedRevision > compactedRevision
         {
             // At half of the budget other reads begin to wait, so only a read that would fail takes more.
-            let room = reads.memory.limit / (isOverdue ? 1 : 4) - reads.memory.budget.used
+            let taken = reads.quota > fileSize ? 8 * (view.fileSize - fileSize) / (reads.quota - fileSize) : 0
+            let room =
+                reads.memory.limit / (isOverdue || taken >= Self.eighths.urgent ? 1 : 4) - reads.memory.budget.used
             if move(view) {
                 isOverdue = false
-                compactedRevision = Self.finishedCompaction(in: view)
-            } else if bytes <= min(maximumQueued, room) {
-                reserved = reads.memory.budget.take(bytes, for: connection)
+                (compactedRevision, fileSize) = (Self.finishedCompaction(in: view), view.fileSize)
+            } else if bytes <= min(maximumQueued, room), let claim = reads.memory.budget.take(bytes, for: connection) {
+                reserved = claim
+            } else if taken >= Self.eighths.last, view.compactedRevision > compactedRevision, let tooSlow {
+                tooSlow()
+                return false
             }
         }
         if isWritable || reserved != nil { return true }

@@ -165,7 +165,8 @@ final class RunningMember: @unchecked Sendable {
         certificates.start(on: group.next())
         let memory = ResponseMemory(limit: LargeReads.memoryLimit)
         let large = LargeReads(
-            readers: pools.readers, diskReaders: pools.diskReaders, memory: memory, publisher: publisher)
+            readers: pools.readers, diskReaders: pools.diskReaders, memory: memory, publisher: publisher,
+            quota: Int(configuration.quotaBackendBytes))
         let settings = Server.Configuration(configuration, memory: memory, authority: authority)
         let batchers = RequestBatchers(
             Array(group.makeIterator()), authority: authority,
