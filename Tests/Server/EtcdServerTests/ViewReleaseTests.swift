@@ -36,28 +36,37 @@ import Testing
         #expect(moves == minutes)
     }
 
-    /// Its revision is compacted, and the file grows towards the quota in steps of a hundredth.
-    @Test(arguments: [(100_000, true, 0...5), (900_000, true, 20...30), (1 << 30, false, 80...90)])
-    func noReadKeepsPagesUntilTheQuotaIsReached(bytes: Int, fits: Bool, steps: ClosedRange<Int>) throws {
+    /// Its revision is compacted, and the file of a megabyte grows by one in each step.
+    @Test(arguments: [
+        (100_000, 70 << 20, "queued at 0"), (900_000, 3 << 19, "queued at 0"), (900_000, 70 << 20, "queued at 4"),
+        (1 << 30, 70 << 20, "fails at 5"), (1 << 30, 4 << 20, "fails at 1"), (1 << 30, 0, "waits at 9"),
+    ])
+    func noReadKeepsPagesUntilTheQuotaIsReached(bytes: Int, quota: Int, outcome: String) throws {
         let store = try Store(backend: Backend(disk: MemoryDisk(), path: "db"))
         let (loop, threads) = (EmbeddedEventLoop(), NIOThreadPool.singleton)
         let reads = LargeReads(
             readers: threads, diskReaders: threads, memory: ResponseMemory(limit: 1 << 20), publisher: store.publisher,
-            quota: 10_000_000)
+            quota: quota)
+        func grow() throws {
+            store.begin()
+            for key in UInt8(1)...64 { store.put(key: [key], value: [UInt8](repeating: 1, count: 16_200), lease: 0) }
+            _ = store.end()
+            try store.backend.commitNow()
+        }
+        try grow()
         let release = ViewRelease(store.publish(), reads, connection: 1)
         defer { release.end() }
         nonisolated(unsafe) var hasFailed = false
         release.watch(on: loop, link: nil) { hasFailed = true }
         try store.compact(at: 1)
         var isQueued = false
-        while store.backend.fileSize < reads.quota, !hasFailed, !isQueued {
-            store.begin()
-            store.put(key: [1], value: [UInt8](repeating: 1, count: 100_000), lease: 0)
-            _ = store.end()
-            try store.backend.commitNow()
+        while true {
             store.publish()
             isQueued = release.admitsChunk(isWritable: false, bytes: bytes, on: loop, move: { _ in false }, resume: {})
+            if isQueued || hasFailed || store.backend.fileSize >= 10 << 20 { break }
+            try grow()
         }
-        #expect(isQueued == fits && steps ~= store.backend.fileSize / 100_000)
+        let grown = store.backend.fileSize >> 20 - 1
+        #expect("\(hasFailed ? "fails" : isQueued ? "queued" : "waits") at \(grown)" == outcome)
     }
 }

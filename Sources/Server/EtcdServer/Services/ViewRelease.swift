@@ -12,15 +12,15 @@ final class ViewRelease: @unchecked Sendable {
     /// Well within the time for which a compaction waits for a reader.
     private static let interval = TimeAmount.milliseconds(100)
 
-    /// The eighths of the room under the quota that the file takes before a read that keeps its pages may use all memory for
-    /// responses, and before it ends. A compaction alone stops at six.
-    private static let eighths = (urgent: 2, last: 7)
+    /// A read that keeps freed pages ends if the file grows this near to the quota: over a second of the largest clusters' writes.
+    private static let quotaMargin = 64 << 20
 
     private let reads: LargeReads
     private let connection: UInt64
     private let maximumQueued: Int
     /// A later compaction frees pages of the view.
     private var compactedRevision: Int64
+    /// The view keeps no more than this.
     private var fileSize: Int
     private var tooSlow: (@Sendable () -> Void)?
     private var isWaiting = false
@@ -72,16 +72,19 @@ final class ViewRelease: @unchecked Sendable {
         if reserved == nil, case let view = reads.publisher.latest(),
             isOverdue || view.compactedRevision > compactedRevision
         {
-            // At half of the budget other reads begin to wait, so only a read that would fail takes more.
-            let taken = reads.quota > fileSize ? 8 * (view.fileSize - fileSize) / (reads.quota - fileSize) : 0
+            let underQuota = reads.quota > 0 ? reads.quota - view.fileSize : .max
+            // At half of the budget other reads begin to wait, so a read takes more only if it would fail, or could fill the quota.
             let room =
-                reads.memory.limit / (isOverdue || taken >= Self.eighths.urgent ? 1 : 4) - reads.memory.budget.used
+                reads.memory.limit / (isOverdue || underQuota < fileSize + Self.quotaMargin ? 1 : 4)
+                - reads.memory.budget.used
             if move(view) {
                 isOverdue = false
                 (compactedRevision, fileSize) = (Self.finishedCompaction(in: view), view.fileSize)
             } else if bytes <= min(maximumQueued, room), let claim = reads.memory.budget.take(bytes, for: connection) {
                 reserved = claim
-            } else if taken >= Self.eighths.last, view.compactedRevision > compactedRevision, let tooSlow {
+            } else if underQuota < Self.quotaMargin, view.fileSize > fileSize,
+                view.compactedRevision > compactedRevision, let tooSlow
+            {
                 tooSlow()
                 return false
             }
