@@ -127,7 +127,10 @@ extension MemberProcess {
             entry.data.withUnsafeBytes { bytes in
                 // A compaction may be waited for without a limit.
                 guard let request = try? RaftRequestView(bytes), request.kind != .compaction else { return }
-                autopilot.handed[request.id] = (core.term, core.leader)
+                // One that a former leader passes back is still with that leader, for all that its proposer knows.
+                if autopilot.handed[request.id] == nil || !core.isLeader {
+                    autopilot.handed[request.id] = (core.term, core.leader)
+                }
             }
         }
     }
