@@ -46,7 +46,7 @@ extension MemberCore {
         return min(settings.maximumLearners, hasLaterList ? Cluster.defaultMaximumLearners : .max)
     }
 
-    /// Additions of one URL in one second have the same ID, so a listed member may come from a later one. A learner cannot come
+    /// etcd gives additions of one URL in one second the same ID, so a listed member may come from a later one. A learner cannot come
     /// from the addition of a voter.
     private func mayBeAddedLater(_ id: UInt64, after index: UInt64) -> Bool {
         let stored = usingStore { applier.storedMembers }.first { $0.id == id }

@@ -56,7 +56,8 @@ extension MemberCore {
         if settings.strictReconfigurationCheck {
             try refusing { () throws(Cluster.Refusal) in try check(now: now).add(isLearner: isLearner) }
         }
-        let id = Identity.member(peerURLs: peerURLs, token: "", addedAt: unixSeconds)
+        // A joiner tells by its ID whether a learner was refused (``LearnerOutcomes``), so no later attempt may have the same.
+        let id = Identity.member(peerURLs: peerURLs, token: isLearner ? "\(nextRequestID())" : "", addedAt: unixSeconds)
         let member = Member(id: id, peerURLs: peerURLs, isLearner: isLearner)
         return propose(isLearner ? .addLearnerNode : .addNode, id, MemberJSON.encode(member), now: now)
     }

@@ -77,12 +77,25 @@ extension SimulatedMember {
         let members = try #require(leader.takeChange(change)).get()
         let added = try #require(members.first { $0.peerURLs == ["http://127.0.0.1:9"] })
         #expect(added.isLearner)
-        #expect(added.id == Identity.member(peerURLs: added.peerURLs, token: "", addedAt: 7))
         for member in group.members {
             #expect(member.core.applier.cluster.members == leader.core.applier.cluster.members)
             #expect(member.core.confState.learners == [added.id])
             #expect(member.membership.last == .added(added))
         }
+    }
+
+    @Test(arguments: [true, false])
+    func noLaterAdditionInTheSameSecondHasALearnersID(isLearner: Bool) throws {
+        let group = try Group(arguments: ["--strict-reconfig-check=false"])
+        let first = try group.addLearner()
+        _ = try group.leader.core.removeMember(first, now: group.leader.now)
+        try group.settle()
+        let change = try group.leader.add("http://127.0.0.1:9", isLearner: isLearner)
+        try group.settle()
+        let members = try #require(group.leader.takeChange(change)).get()
+        let added = try #require(members.first { $0.peerURLs == ["http://127.0.0.1:9"] })
+        #expect(added.id != first)
+        #expect(isLearner || added.id == Identity.member(peerURLs: added.peerURLs, token: "", addedAt: 7))
     }
 
     @Test func aFollowerHasItsChangesMadeByTheLeader() throws {
