@@ -101,7 +101,10 @@ extension MemberProcess {
 
     private func write(_ answer: ReadAnswer, after written: [UInt8], _ reply: @escaping (Reply) -> Void) {
         do throws(EtcdError) {
-            if random.one(in: 3) { _ = answer.move(to: core.applier.store.publisher.latest()) }
+            if random.one(in: 3), !answer.move(to: core.applier.store.publisher.latest()) {
+                for _ in 0...random.below(8) { try answer.copy(1 + random.below(600)) }
+                if makes(.losesCopiedPairs) { _ = try answer.nextChunk(1) }
+            }
             let written = written + (try answer.nextChunk(1 + random.below(600)))
             guard answer.unwritten == 0 else { return afterStep { [self] in write(answer, after: written, reply) } }
             world.recorder.note(.readInChunks, machine.number, UInt64(written.count))

@@ -122,6 +122,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case comparesPartOfRange
     /// Reads the pairs for a transaction's response from a view with its later changes.
     case respondsWithLaterChanges
+    /// Leaves out a part of a response that it has copied in order to give up a view.
+    case losesCopiedPairs
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)

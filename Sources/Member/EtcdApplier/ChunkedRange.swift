@@ -50,6 +50,8 @@ package final class ChunkedRange: @unchecked Sendable {
     /// Their fields of the response if values are omitted, since the index finds no key by its revision.
     private var fields = WireWriter()
     private var nextCandidate = 0
+    /// The pairs that ``copy(_:)`` has read ahead, in blocks.
+    private var copied: ArraySlice<[UInt8]> = []
     /// Where the last pair that was read by its revision was found.
     private var place = RevisionPlace()
 
@@ -108,7 +110,7 @@ package final class ChunkedRange: @unchecked Sendable {
             + fields.bytes.count
     }
 
-    /// How many pairs are not written yet, once ``prepare()`` has returned true.
+    /// How many pairs are neither written nor copied yet, once ``prepare()`` has returned true.
     var unwrittenPairs: Int { candidates.map { $0.count - nextCandidate } ?? unwritten }
 
     /// Whether ``prepare()`` has returned true.
@@ -264,6 +266,25 @@ package final class ChunkedRange: @unchecked Sendable {
     package func write(to chunk: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {
         let before = chunk.bytes.count
         defer { unwrittenBytes -= chunk.bytes.count - before }
+        while let block = copied.first {
+            guard chunk.bytes.isEmpty || chunk.bytes.count + block.count <= limit else { return true }
+            chunk.bytes += block
+            // A slice keeps what it has dropped.
+            copied[copied.startIndex] = []
+            copied.removeFirst()
+        }
+        return try read(into: &chunk, until: limit)
+    }
+
+    /// Reads about `bytes` more into memory. With all its pairs there, a range can move to any view.
+    package func copy(_ bytes: Int) throws(EtcdError) {
+        var block = WireWriter(capacity: min(bytes, unwrittenBytes))
+        _ = try read(into: &block, until: bytes)
+        // Without its spare capacity, which nobody counts.
+        if !block.bytes.isEmpty { copied.append(block.bytes.withUnsafeBytes { [UInt8]($0) }) }
+    }
+
+    private func read(into chunk: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {
         if let candidates {
             // A place remembers what it has verified, and the client may have taken long over the last chunk.
             place = RevisionPlace()

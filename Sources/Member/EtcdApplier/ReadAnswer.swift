@@ -123,6 +123,14 @@ package final class ReadAnswer: @unchecked Sendable {
     /// See ``ChunkedRange/move(to:)``.
     package func move(to newer: StoreView) -> Bool { comparisons == nil && ranges.allSatisfy { $0.move(to: newer) } }
 
+    /// See ``ChunkedRange/copy(_:)``.
+    package func copy(_ bytes: Int) throws(EtcdError) {
+        guard let range = ranges.first(where: { $0.unwrittenPairs > 0 }) else { return }
+        unwrittenPairs -= range.unwrittenPairs
+        defer { unwrittenPairs += range.unwrittenPairs }
+        try range.copy(bytes)
+    }
+
     /// Whether the next chunk of `limit` bytes needs ``DiskReads/many``.
     package func waitsForDisk(inNext limit: Int) -> Bool {
         ChunkedRange.waitForDisk(ranges, inNext: limit)

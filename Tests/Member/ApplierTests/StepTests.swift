@@ -89,7 +89,7 @@ private final class Member {
         case .chunked(let answer):
             chunkedResponses += 1
             while try !answer.prepare(pairs: 5) {}
-            _ = answer.move(to: applier.store.view())
+            while !answer.move(to: applier.store.view()) { try answer.copy(30) }
             while answer.unwritten > 0 { effects.answer += try answer.nextChunk(40) }
         case .failure(let error): effects.error = error
         case .storeV2: Issue.record("an answer to a request that nobody made")

@@ -9,64 +9,83 @@ import Testing
 
 @testable import EtcdServer
 
+/// Clients that read nothing, with a megabyte for the copies of all.
 @Suite struct ViewReleaseTests {
-    /// The client reads nothing for half an hour, and all responses have a megabyte.
-    @Test(arguments: [(true, 1 << 30, "waits at 30"), (false, 900_000, "queued at 1"), (false, 1 << 30, "fails at 2")])
-    func aPausedReaderTimesOutOnlyIfItMustKeepItsView(canMove: Bool, bytes: Int, outcome: String) throws {
-        let store = try Store(backend: Backend(disk: MemoryDisk(), path: "db"))
-        let (loop, threads) = (EmbeddedEventLoop(), NIOThreadPool.singleton)
-        let reads = LargeReads(
-            readers: threads, diskReaders: threads, memory: ResponseMemory(limit: 1 << 20), publisher: store.publisher,
-            quota: 0)
-        let release = ViewRelease(store.publish(), reads, connection: 1)
-        defer { release.end() }
-        nonisolated(unsafe) var hasTimedOut = false
-        release.watch(on: loop, link: nil) { hasTimedOut = true }
-        var (minutes, moves, isQueued) = (0, 0, false)
-        while minutes < 30, !hasTimedOut, !isQueued {
-            loop.advanceTime(by: .minutes(1))
-            minutes += 1
-            let move = { (_: StoreView) in
-                moves += 1
-                return canMove
-            }
-            isQueued = release.admitsChunk(isWritable: false, bytes: bytes, on: loop, move: move) {}
+    private final class Reader: @unchecked Sendable {
+        let release: ViewRelease
+        var (outcome, canMove) = ("waits", false)
+
+        init(_ reads: LargeReads, _ loop: EmbeddedEventLoop) {
+            release = ViewRelease(reads.publisher.latest(), reads)
+            release.watch(on: loop, link: nil) { [unowned self] in outcome = "fails" }
         }
-        #expect("\(hasTimedOut ? "fails" : isQueued ? "queued" : "waits") at \(minutes)" == outcome)
-        #expect(moves == minutes)
+
+        deinit { release.end() }
+
+        func poll(_ bytes: Int, _ loop: EmbeddedEventLoop) {
+            if outcome == "fails" { return release.end() }
+            while release.nextStep(isWritable: false, bytes: bytes, on: loop, move: { _ in canMove }, resume: {})
+                == .copy
+            {
+                (outcome, canMove) = ("copies", true)
+            }
+        }
     }
 
-    /// Its revision is compacted, and the file of a megabyte grows by one in each step.
+    private let store: Store
+
+    init() throws { store = try Store(backend: Backend(disk: MemoryDisk(), path: "db")) }
+
+    private func reads(quota: Int = 0) -> LargeReads {
+        LargeReads(
+            readers: .singleton, diskReaders: .singleton, memory: ResponseMemory(limit: 1 << 20),
+            publisher: store.publisher, quota: quota)
+    }
+
+    @Test(arguments: [(true, 1 << 30, "waits at 30"), (false, 900_000, "copies at 30"), (false, 1 << 30, "fails at 2")])
+    func aPausedReaderTimesOutOnlyIfItMustKeepItsView(canMove: Bool, bytes: Int, outcome: String) {
+        let loop = EmbeddedEventLoop()
+        let reader = Reader(reads(), loop)
+        reader.canMove = canMove
+        var minutes = 0
+        while minutes < 30, reader.outcome != "fails" {
+            loop.advanceTime(by: .minutes(1))
+            minutes += 1
+            reader.poll(bytes, loop)
+        }
+        #expect("\(reader.outcome) at \(minutes)" == outcome)
+    }
+
+    @Test func copiesHoldUpNoCallAndStalledOnesGiveWay() throws {
+        let (loop, reads) = (EmbeddedEventLoop(), reads())
+        let readers = (0..<4).map { _ in Reader(reads, loop) }
+        try store.compact(at: 1)
+        store.publish()
+        for outcomes in ["copies copies copies waits", "fails fails fails copies"] {
+            for reader in readers { reader.poll(340_000, loop) }
+            #expect(readers.map(\.outcome).joined(separator: " ") == outcomes && reads.memory.budget.used == 0)
+            loop.advanceTime(by: .minutes(1))
+        }
+    }
+
+    /// Its revision is compacted, and the file grows by a megabyte in each step.
     @Test(arguments: [
-        (100_000, 70 << 20, "queued at 0"), (900_000, 3 << 19, "queued at 0"), (900_000, 70 << 20, "queued at 4"),
-        (1 << 30, 70 << 20, "fails at 5"), (1 << 30, 4 << 20, "fails at 1"), (1 << 30, 0, "waits at 9"),
+        (900_000, 1 << 20, "copies at 0"), (1 << 30, 69 << 20, "fails at 5"), (1 << 30, 4 << 20, "fails at 1"),
+        (1 << 30, 0, "waits at 9"),
     ])
     func noReadKeepsPagesUntilTheQuotaIsReached(bytes: Int, quota: Int, outcome: String) throws {
-        let store = try Store(backend: Backend(disk: MemoryDisk(), path: "db"))
-        let (loop, threads) = (EmbeddedEventLoop(), NIOThreadPool.singleton)
-        let reads = LargeReads(
-            readers: threads, diskReaders: threads, memory: ResponseMemory(limit: 1 << 20), publisher: store.publisher,
-            quota: quota)
-        func grow() throws {
+        let loop = EmbeddedEventLoop()
+        let reader = Reader(reads(quota: quota), loop)
+        try store.compact(at: 1)
+        while true {
+            store.publish()
+            reader.poll(bytes, loop)
+            if reader.outcome != "waits" || store.backend.fileSize >= 9 << 20 { break }
             store.begin()
             for key in UInt8(1)...64 { store.put(key: [key], value: [UInt8](repeating: 1, count: 16_200), lease: 0) }
             _ = store.end()
             try store.backend.commitNow()
         }
-        try grow()
-        let release = ViewRelease(store.publish(), reads, connection: 1)
-        defer { release.end() }
-        nonisolated(unsafe) var hasFailed = false
-        release.watch(on: loop, link: nil) { hasFailed = true }
-        try store.compact(at: 1)
-        var isQueued = false
-        while true {
-            store.publish()
-            isQueued = release.admitsChunk(isWritable: false, bytes: bytes, on: loop, move: { _ in false }, resume: {})
-            if isQueued || hasFailed || store.backend.fileSize >= 10 << 20 { break }
-            try grow()
-        }
-        let grown = store.backend.fileSize >> 20 - 1
-        #expect("\(hasFailed ? "fails" : isQueued ? "queued" : "waits") at \(grown)" == outcome)
+        #expect("\(reader.outcome) at \(store.backend.fileSize >> 20)" == outcome)
     }
 }

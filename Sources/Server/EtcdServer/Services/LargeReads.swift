@@ -17,6 +17,7 @@ final class LargeReads: Sendable {
     static let timeouts = ResponseTimeout.Limits(chunk: .seconds(60), whole: .minutes(10))
 
     let memory: ResponseMemory
+    let copies: CopyMemory
     let readers: NIOThreadPool
     private let diskReaders: NIOThreadPool
     let publisher: StorePublisher
@@ -31,6 +32,7 @@ final class LargeReads: Sendable {
         self.readers = readers
         self.diskReaders = diskReaders
         self.memory = memory
+        copies = CopyMemory(limit: memory.limit)
         self.publisher = publisher
     }
 
@@ -53,6 +55,18 @@ final class LargeReads: Sendable {
         guard !call.isCancelled else { return }
         UnaryRead(call, self, .few, {}, { _ in }, { _ in answer })
             .begin(with: claim ?? memory.budget.adopt(Self.chunkBytes, for: call.connectionNumber))
+    }
+
+    /// Runs `copy` for the bytes of a chunk on a reader's thread, and `then` with its error on `eventLoop`.
+    func copyChunk(
+        by copy: @escaping @Sendable (Int) throws(EtcdError) -> Void, on eventLoop: any EventLoop,
+        then: @escaping @Sendable (EtcdError?) -> Void
+    ) {
+        threads(for: publisher.latest().isCold ? .many : .few).submit { _ in
+            var failure: EtcdError?
+            do throws(EtcdError) { try copy(Self.chunkBytes) } catch { failure = error }
+            eventLoop.execute { [failure] in then(failure) }
+        }
     }
 
     /// The result of preparing a read, reported when the length of its response is known.
@@ -145,7 +159,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
                 } else {
                     let view = reads.publisher.latest()
                     answer = try make(view)
-                    release = ViewRelease(answer.ranges.first?.view ?? view, reads, connection: call.connectionNumber)
+                    release = ViewRelease(answer.ranges.first?.view ?? view, reads)
                 }
                 self.answer = answer
                 let isPrepared = try answer.prepare()
@@ -242,13 +256,19 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
 
     private func readNext() {
         guard !isReading, !isOver.load(ordering: .relaxed), let answer, let release else { return }
-        let isDue = release.admitsChunk(
+        let step = release.nextStep(
             isWritable: call.isWritable, bytes: answer.unwritten, on: call.eventLoop, move: answer.move
         ) { [weak self] in
             self?.readNext()
         }
-        guard isDue else { return }
+        guard step != .wait else { return }
         isReading = true
+        guard step == .makeChunk else {
+            return reads.copyChunk(by: answer.copy, on: call.eventLoop) { [self] error in
+                isReading = false
+                if let error { take(.failure(error), of: answer) } else { readNext() }
+            }
+        }
         threads.submit { [self] _ in makeChunk(of: answer) { [self] chunk in take(chunk, of: answer) } }
     }
 

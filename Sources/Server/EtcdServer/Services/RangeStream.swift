@@ -15,8 +15,6 @@ import NIOPosix
 final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     /// The approximate size of a chunk.
     private static let bytesPerChunk = 512 << 10
-    /// Well below the unread bytes at which a stream is reset.
-    private static let maximumQueued = WatchService.unwrittenLimit / 2
 
     private let call: StreamCall
     private let service: KeyValueService
@@ -89,7 +87,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             return finish(Status(error))
         }
         (source, revision) = ((request, view), view.currentRevision)
-        release = ViewRelease(view, service.large, connection: call.connectionNumber, maximumQueued: Self.maximumQueued)
+        release = ViewRelease(view, service.large)
         diskReads = DiskReads(request, on: view)
         release?.watch(on: call.eventLoop, link: call.followLink()) { [weak self] in
             self?.end()
@@ -101,12 +99,13 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     private func readNext() {
         guard !isReading, !isOver, let claim, let release else { return }
         if let range, range.isPrepared {
-            let isDue = release.admitsChunk(
+            let step = release.nextStep(
                 isWritable: call.isWritable, bytes: range.unwrittenBytes, on: call.eventLoop, move: range.move
             ) { [weak self] in
                 self?.readNext()
             }
-            guard isDue else { return }
+            if step == .copy { copy(range) }
+            guard step == .makeChunk else { return }
         } else if !call.isWritable {
             return
         }
@@ -122,6 +121,14 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
                 return (range, try Self.step(of: range, header, claim, diskReads))
             }
             call.eventLoop.execute { [self] in take(result) }
+        }
+    }
+
+    private func copy(_ range: ChunkedRange) {
+        isReading = true
+        service.large.copyChunk(by: range.copy, on: call.eventLoop) { [self] error in
+            isReading = false
+            if let error { finish(Status(error)) } else { readNext() }
         }
     }
 
