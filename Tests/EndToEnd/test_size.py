@@ -126,6 +126,19 @@ def test_a_stalled_reader_gets_more_than_a_stream_may_queue_although_its_revisio
         assert reader.read_all() > 8_000 * 10_000
 
 
+def test_writes_after_a_compaction_wait_for_stalled_readers_rather_than_fill_the_quota(cluster_with):
+    (member,) = cluster_with(OURS, quota_backend_bytes=92 << 20).members
+    write(member, range(3_300), size=12_000)
+    with contextlib.ExitStack() as stack:
+        for _ in range(12):
+            reader = stack.enter_context(contextlib.closing(SlowReader(member)))
+            wait_until(lambda reader=reader: len(reader.socket.recv(2_000, socket.MSG_PEEK)) == 2_000, "the response to begin")
+        for _ in range(3):
+            write(member, range(3_300), size=12_000)
+            assert compact(member) < 92 << 20
+        assert reader.read_all() > 3_300 * 12_000
+
+
 def test_unread_sorted_lists_hold_no_memory_for_keys_beyond_their_limit(cluster_with):
     (member,) = cluster_with(OURS, unsafe_no_fsync=True).members
     write(member, range(100_000), size=1)

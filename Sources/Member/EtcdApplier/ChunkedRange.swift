@@ -276,12 +276,13 @@ package final class ChunkedRange: @unchecked Sendable {
         return try read(into: &chunk, until: limit)
     }
 
-    /// Reads about `bytes` more into memory. With all its pairs there, a range can move to any view.
-    package func copy(_ bytes: Int) throws(EtcdError) {
+    /// Reads about `bytes` more into memory, and returns how many. With all its pairs there, a range can move to any view.
+    package func copy(_ bytes: Int) throws(EtcdError) -> Int {
         var block = WireWriter(capacity: min(bytes, unwrittenBytes))
         _ = try read(into: &block, until: bytes)
         // Without its spare capacity, which nobody counts.
         if !block.bytes.isEmpty { copied.append(block.bytes.withUnsafeBytes { [UInt8]($0) }) }
+        return block.bytes.count
     }
 
     private func read(into chunk: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {

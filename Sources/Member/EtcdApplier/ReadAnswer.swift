@@ -120,15 +120,19 @@ package final class ReadAnswer: @unchecked Sendable {
         return chunk
     }
 
-    /// See ``ChunkedRange/move(to:)``.
-    package func move(to newer: StoreView) -> Bool { comparisons == nil && ranges.allSatisfy { $0.move(to: newer) } }
+    /// See ``ChunkedRange/move(to:)``. The last range is the last to be copied, and so the first to be asked.
+    package func move(to newer: StoreView) -> Bool {
+        comparisons == nil && ranges.reversed().allSatisfy { $0.move(to: newer) }
+    }
 
     /// See ``ChunkedRange/copy(_:)``.
     package func copy(_ bytes: Int) throws(EtcdError) {
-        guard let range = ranges.first(where: { $0.unwrittenPairs > 0 }) else { return }
-        unwrittenPairs -= range.unwrittenPairs
-        defer { unwrittenPairs += range.unwrittenPairs }
-        try range.copy(bytes)
+        var left = bytes
+        for range in ranges where left > 0 && range.unwrittenPairs > 0 {
+            unwrittenPairs -= range.unwrittenPairs
+            defer { unwrittenPairs += range.unwrittenPairs }
+            left -= try range.copy(left)
+        }
     }
 
     /// Whether the next chunk of `limit` bytes needs ``DiskReads/many``.

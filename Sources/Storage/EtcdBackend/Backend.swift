@@ -342,6 +342,9 @@ public final class Backend {
     /// Whether ``offeredDrops`` go no faster than new writes for now, since an old view keeps their pages.
     package var dropsWaitForReader: Bool { dropPace != .full }
 
+    /// Whether a view keeps pages that a compaction has freed.
+    package var readerKeepsDroppedPages: Bool { dropGrowth.hasDrops(after: database.oldestRead) }
+
     private var dropPace: DropGrowth.Pace {
         guard !isOutOfSpace else { return .full }
         return dropGrowth.pace(

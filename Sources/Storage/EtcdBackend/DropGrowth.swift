@@ -25,6 +25,8 @@ struct DropGrowth {
         moved += bytes
     }
 
+    func hasDrops(after read: UInt64?) -> Bool { commits.last?.transaction ?? 0 > read ?? .max }
+
     mutating func notePause() { pauses += 1 }
 
     /// - Parameters:

@@ -74,6 +74,15 @@ import Testing
         #expect(claim >= view.storedCount(of: request.key) + 48 * pairs)
     }
 
+    @Test func oneStepCopiesAnyNumberOfSmallRanges() throws {
+        let gets = [RequestOp](repeating: .range(RangeRequest(key: Array("a".utf8))), count: 100)
+        let answer = ReadAnswer(TxnRequest(success: gets), on: try view(), header: ResponseHeader())
+        while try !answer.prepare() {}
+        try answer.copy(answer.length)
+        #expect(answer.ranges.allSatisfy { $0.unwrittenPairs == 0 })
+        #expect(try answer.nextChunk(answer.length).count == answer.length)
+    }
+
     @Test func aMeasurementStopsAfterItsSteps() throws {
         #expect(try measure("get a end=0", pairs: 3) == nil)
         #expect(try measure("get a end=0 limit=3", pairs: 3) != nil)

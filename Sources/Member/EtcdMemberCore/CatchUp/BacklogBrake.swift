@@ -1,8 +1,8 @@
 import EtcdBackend
 
-/// Keeps a follower that applies a backlog from outrunning the compactions in it. Its file would take history that the others have
-/// dropped long ago, and raise NOSPACE for all. It waits only where that is the alternative, and keeps a minimum pace: its clients'
-/// reads and deletions wait with it.
+/// Keeps entries from outrunning a compaction: on a follower that applies a backlog, and on any member while a reader still keeps the
+/// freed pages. The file would grow instead, and raise NOSPACE for all. The member waits only where that is the alternative, and keeps a
+/// minimum pace: its clients' reads and deletions wait with it.
 struct BacklogBrake {
     /// This part of the quota is applied in each period, whatever the compaction frees. It is more than the writes in flight usually are.
     private static let paceDivisor = 128
@@ -44,11 +44,13 @@ extension MemberCore {
     func keepPace(now: Int64) { brake.keepPace(now: now, period: brakePeriod, quota: Int(quota.bytes)) }
 
     package var isBraked: Bool {
-        guard applier.store.compactionPending, !applier.isOutOfSpace, !isLeader else { return false }
         let backend = applier.backend
+        guard !applier.isOutOfSpace, !backend.isWithinEntry else { return false }
         let file = (backend.fileSize, backend.sizeInUse, backend.pendingBytes)
         let here = max(committed.bytes, Int(max(committedIndex, appliedIndex) - appliedIndex) * brake.meanBytes)
-        let left = (here, max(announcedCommit, committedIndex) - committedIndex)
-        return !backend.isWithinEntry && brake.holds(left: left, file, quota: Int(quota.bytes))
+        // The quota must also admit another request like the next.
+        let left = (here + (committed.first?.data.count ?? 0), max(announcedCommit, committedIndex) - committedIndex)
+        return brake.holds(left: left, file, quota: Int(quota.bytes))
+            && (applier.store.compactionPending && !isLeader || backend.readerKeepsDroppedPages)
     }
 }

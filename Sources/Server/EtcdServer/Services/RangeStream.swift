@@ -126,7 +126,8 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
 
     private func copy(_ range: ChunkedRange) {
         isReading = true
-        service.large.copyChunk(by: range.copy, on: call.eventLoop) { [self] error in
+        let copy: @Sendable (Int) throws(EtcdError) -> Void = { bytes throws(EtcdError) in _ = try range.copy(bytes) }
+        service.large.copyChunk(by: copy, on: call.eventLoop) { [self] error in
             isReading = false
             if let error { finish(Status(error)) } else { readNext() }
         }
