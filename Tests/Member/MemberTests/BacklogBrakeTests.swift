@@ -15,6 +15,14 @@ import Testing
         #expect(BacklogBrake().holds(left: (backlog, 0), (size, inUse, 0), quota: 1_000) == waits)
     }
 
+    @Test func readersAreWaitedForOnlyJustAfterACompaction() {
+        var brake = BacklogBrake()
+        for (revision, now, waits) in [(5, 100, true), (5, 2_099, true), (5, 2_100, false), (9, 60_000, true)] {
+            brake.follow(compactedRevision: Int64(revision), now: Int64(now))
+            #expect(brake.waitsForReaders == waits)
+        }
+    }
+
     /// What the compaction has let pass counts toward the pace, so the file does not grow beside a quick one.
     @Test(
         arguments: [(999, 0, 0), (1_000, 0, 10), (1_000, 6, 4), (1_000, 10, 0), (60_000, 0, 10)] as [(Int64, Int, Int)])

@@ -1,11 +1,14 @@
 import EtcdBackend
 
-/// Keeps entries from outrunning a compaction: on a follower that applies a backlog, and on any member while a reader still keeps the
+/// Keeps entries from outrunning a compaction: on a follower that applies a backlog, and on any member while readers give up the
 /// freed pages. The file would grow instead, and raise NOSPACE for all. The member waits only where that is the alternative, and keeps a
 /// minimum pace: its clients' reads and deletions wait with it.
 struct BacklogBrake {
     /// This part of the quota is applied in each period, whatever the compaction frees. It is more than the writes in flight usually are.
     private static let paceDivisor = 128
+    /// The milliseconds after a compaction in which readers are waited for: far below any request timeout, since a snapshot never
+    /// gives up its view.
+    private static let readerGrace: Int64 = 2_000
 
     /// Of the backend's commit in progress.
     var committingBytes = 0
@@ -15,6 +18,13 @@ struct BacklogBrake {
     private var owed = 0
     private var deadline: Int64 = 0
     private var isOverdue = false
+    private var compaction: (revision: Int64, at: Int64) = (.min, 0)
+    private(set) var waitsForReaders = false
+
+    mutating func follow(compactedRevision: Int64, now: Int64) {
+        if compactedRevision != compaction.revision { compaction = (compactedRevision, now) }
+        waitsForReaders = now < compaction.at + Self.readerGrace
+    }
 
     mutating func applied(bytes: Int) {
         meanBytes += (bytes - meanBytes) / 64
@@ -41,16 +51,20 @@ struct BacklogBrake {
 }
 
 extension MemberCore {
-    func keepPace(now: Int64) { brake.keepPace(now: now, period: brakePeriod, quota: Int(quota.bytes)) }
+    func keepPace(now: Int64) {
+        brake.keepPace(now: now, period: brakePeriod, quota: Int(quota.bytes))
+        brake.follow(compactedRevision: applier.store.compactedRevision, now: now)
+    }
 
     package var isBraked: Bool {
         let backend = applier.backend
-        guard !applier.isOutOfSpace, !backend.isWithinEntry else { return false }
+        let hasBacklog = applier.store.compactionPending && !isLeader
+        guard hasBacklog || brake.waitsForReaders, !applier.isOutOfSpace, !backend.isWithinEntry else { return false }
         let file = (backend.fileSize, backend.sizeInUse, backend.pendingBytes)
         let here = max(committed.bytes, Int(max(committedIndex, appliedIndex) - appliedIndex) * brake.meanBytes)
         // The quota must also admit another request like the next.
         let left = (here + (committed.first?.data.count ?? 0), max(announcedCommit, committedIndex) - committedIndex)
         return brake.holds(left: left, file, quota: Int(quota.bytes))
-            && (applier.store.compactionPending && !isLeader || backend.readerKeepsDroppedPages)
+            && (hasBacklog || backend.readerKeepsDroppedPages)
     }
 }
