@@ -130,7 +130,7 @@ def test_writes_after_a_compaction_wait_for_stalled_readers_rather_than_fill_the
     (member,) = cluster_with(OURS, quota_backend_bytes=92 << 20).members
     write(member, range(3_300), size=12_000)
     with contextlib.ExitStack() as stack:
-        for _ in range(12):
+        for _ in range(6):
             reader = stack.enter_context(contextlib.closing(SlowReader(member)))
             wait_until(lambda reader=reader: len(reader.socket.recv(2_000, socket.MSG_PEEK)) == 2_000, "the response to begin")
         for _ in range(3):

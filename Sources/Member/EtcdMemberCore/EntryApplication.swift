@@ -28,6 +28,7 @@ extension MemberCore {
             let responses = committed.removeFirst()
             if !responses.isEmpty { route(responses) }
         }
+        if committed.first != nil, isBraked { brake.noteWaiting(through: committedIndex) }
         dropUnneededEntries()
         keepLogFromJoiners()
     }

@@ -17,8 +17,11 @@ import Testing
 
     @Test func readersAreWaitedForOnlyJustAfterACompaction() {
         var brake = BacklogBrake()
-        for (revision, now, waits) in [(5, 100, true), (5, 2_099, true), (5, 2_100, false), (9, 60_000, true)] {
-            brake.follow(compactedRevision: Int64(revision), now: Int64(now))
+        // Compactions that have waited themselves bring no further wait.
+        let steps = [(5, 100, true), (6, 2_099, true), (6, 2_100, false), (7, 2_200, false), (9, 60_000, true)]
+        for (entry, now, waits) in steps {
+            brake.follow(compactedRevision: Int64(entry), applied: UInt64(entry), now: Int64(now))
+            brake.noteWaiting(through: 8)
             #expect(brake.waitsForReaders == waits)
         }
     }

@@ -18,13 +18,19 @@ struct BacklogBrake {
     private var owed = 0
     private var deadline: Int64 = 0
     private var isOverdue = false
-    private var compaction: (revision: Int64, at: Int64) = (.min, 0)
+    private var compaction = Int64.min
+    /// The end of that time, and the entry to be applied before another begins, so that the waits of no entry add up.
+    private var grace: (end: Int64, index: UInt64) = (.min, 0)
     private(set) var waitsForReaders = false
 
-    mutating func follow(compactedRevision: Int64, now: Int64) {
-        if compactedRevision != compaction.revision { compaction = (compactedRevision, now) }
-        waitsForReaders = now < compaction.at + Self.readerGrace
+    mutating func follow(compactedRevision: Int64, applied: UInt64, now: Int64) {
+        if exchange(&compaction, with: compactedRevision) != compactedRevision, applied > grace.index {
+            grace.end = now + Self.readerGrace
+        }
+        waitsForReaders = now < grace.end
     }
+
+    mutating func noteWaiting(through index: UInt64) { grace.index = index }
 
     mutating func applied(bytes: Int) {
         meanBytes += (bytes - meanBytes) / 64
@@ -53,7 +59,7 @@ struct BacklogBrake {
 extension MemberCore {
     func keepPace(now: Int64) {
         brake.keepPace(now: now, period: brakePeriod, quota: Int(quota.bytes))
-        brake.follow(compactedRevision: applier.store.compactedRevision, now: now)
+        brake.follow(compactedRevision: applier.store.compactedRevision, applied: appliedIndex, now: now)
     }
 
     package var isBraked: Bool {
