@@ -126,7 +126,7 @@ package enum Mistake: String, CaseIterable, Sendable {
     case losesCopiedPairs
 
     var needsOperator: Bool {
-        [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)
+        [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .followsAnyLeader].contains(self)
     }
 
     /// Without this workload the mistake shows late or never.
