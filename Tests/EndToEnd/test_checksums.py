@@ -79,6 +79,17 @@ def test_the_scrub_finds_what_happens_to_the_file_of_a_running_member(member_wit
     member.kill()
 
 
+@pytest.mark.parametrize("end", [b"", b"c"])
+@pytest.mark.parametrize("target", ["VALUE", "LEASE"])
+def test_a_comparison_with_a_damaged_value_takes_no_wrong_branch(member_with, target, end):
+    member = member_with(None).start()
+    write(member, (b"balance", b"amount=1000"))
+    overwrite(member, b"amount=1000", b"9", skip=7)
+    answer = ask(member, "KV.Txn", compare=[{"key": b"balance", "range_end": end, "target": target, "value": b"amount=1000"}])
+    member.kill()
+    assert isinstance(answer, Failure) or answer.succeeded
+
+
 def passes(member):
     with urllib.request.urlopen(f"http://{member.endpoint}/metrics", timeout=10) as answer:
         return float(re.search(rb"^swift_etcd_disk_backend_scrub_passes_total (\S+)", answer.read(), re.MULTILINE)[1])

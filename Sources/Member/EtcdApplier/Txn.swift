@@ -20,6 +20,8 @@ struct TxnExecution {
     /// The next comparison of the last of them, and the key to continue with when only some of its keys are compared.
     private var comparison = 0
     private var nextKey: [UInt8]?
+    /// Why a compared pair could not be read. The branches mean nothing then.
+    private var unreadable: EtcdError?
     /// The levels whose operations are in progress, the outermost first.
     private var levels: [Level] = []
 
@@ -132,8 +134,7 @@ struct TxnExecution {
                 try source.scan(from: start, to: comparison.rangeEnd, revision: 0) { visit($0) }
             }
         } catch {
-            all = false
-            found = true
+            (all, found, unreadable) = (false, true, EtcdError(error))
         }
         budget = max(0, left - 1)
         nextKey = next
@@ -150,6 +151,7 @@ struct TxnExecution {
     mutating func check(
         _ request: TxnRequest, on source: some RangeSource, leaseExists: (Int64) -> Bool
     ) throws(EtcdError) {
+        if let unreadable { throw unreadable }
         position = 0
         var gone: [UInt8]?
         try checkPuts(request, on: source, goneFrom: &gone, leaseExists: leaseExists)
