@@ -215,10 +215,13 @@ final class Injuries {
 
     private func callOperator(if isNeeded: @escaping () -> Bool) {
         world.simulator.after(3_000_000) { [self] in
-            guard world.isHealed else { return callOperator(if: isNeeded) }
             let processes = world.members.compactMap(\.process)
+            // A dispute outlasts an election, so an operator who comes during one looks again.
+            guard world.isHealed, let leader = processes.first(where: \.core.isLeader) else {
+                return callOperator(if: isNeeded)
+            }
             // Without those that need a snapshot, the leader may have no quorum.
-            guard isNeeded(), let leader = processes.first(where: \.core.isLeader),
+            guard isNeeded(),
                 processes.contains(where: { $0.core.appliedIndex + 1 < leader.core.firstAvailableIndex })
             else { return }
             // It may have been outvoted on older revisions, which does not show that the leader is right.
