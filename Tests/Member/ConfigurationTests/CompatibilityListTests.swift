@@ -29,6 +29,7 @@ import Testing
         "compaction-batch-limit": "when not given, a batch is 250 revisions, so that no write waits for one",
         "compaction-sleep-interval":
             "when not given, the pause is as long as the batch took, so compacting takes at most half of a core",
+        "snapshot-catchup-entries": "from the default on, a follower gets older entries from the leader's WAL",
         "config-file":
             "keys without effect are warned of by name and line; durations may also be texts such as 5s",
         "experimental-enable-v2v3":
