@@ -10,10 +10,10 @@ SIMULATE = Path(__file__).resolve().parents[2] / ".build/release/simulate"
 
 WORKLOADS = {
     "crowding": "refused",
-    "filling": "refusedForSpace alarmRaised alarmDisarmed defragmented",
+    "filling": "refusedForSpace alarmRaised alarmDisarmed defragmented readEndedNearQuota",
     "permissions": "permissionsChanged denied watchRevoked leaseDenied",
     "sharedStreams": "watchEnded splitScan",
-    "lists": "listed readInChunks wroteWithChunks",
+    "lists": "listed readInChunks wroteWithChunks readMoved readCopied readTimedOut",
     "autoCompaction": "autoCompacted",
     "autopilot": "autopilotCompacted autopilotDefragments autopilotDisarms autopilotPromoted failedOver",
     "longLeases": "leaseRenewed lostLeader renewalForwarded leaseInspected",

@@ -53,6 +53,7 @@ final class MemberProcess {
     private var reads: [UInt32: (EtcdError?) -> Void] = [:]
     private var lastTicket: UInt32 = 0
     var requests: RequestBudget
+    var responses: ResponseWork
     var logWork = LogWork()
     var backendWork: BackendQueue
     var watch: WatchWork
@@ -77,6 +78,7 @@ final class MemberProcess {
         self.random = random
         startedAt = simulator.now
         requests = RequestBudget(world.settings, random: random)
+        responses = ResponseWork(random: random)
         var raftRandom = self.random.fork()
         // Different from run to run, as the time is; what an earlier run gave must not come again.
         let unixMilliseconds = UInt64(simulator.now / 1_000) + machine.runs

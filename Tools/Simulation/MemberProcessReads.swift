@@ -13,10 +13,16 @@ extension MemberProcess {
         do throws(EtcdError) { try RequestCheck.check(request) } catch { return reply(.failure(error)) }
         read(isSerializable: request.serializable, reply) { [self] view throws(EtcdError) in
             try permit(request, caller(login))
-            guard world.lasting == nil, random.one(in: Self.largeOneIn) || DiskReads(request, on: view) == .many else {
+            let diskReads = DiskReads(request, on: view)
+            guard world.lasting == nil, random.one(in: Self.largeOneIn) || diskReads == .many else {
                 return reply(.success(try RangeQuery.run(request, on: view, header: header)))
             }
-            prepare(try ReadAnswer(request, on: view, header: header), reply)
+            var request = request
+            // Without an order, a range is cut to its limit and then sorted.
+            if makes(.prunesBeforeSorting), request.sortOrder == .ascend { request.sortOrder = .none }
+            // As if the first pairs of a far longer range had been cached.
+            let judged = random.one(in: 2) ? diskReads : .zero
+            ChunkedResponse(try ReadAnswer(request, on: view, header: header), judged, by: self, reply: reply).begin()
         }
     }
 
@@ -32,7 +38,8 @@ extension MemberProcess {
             if makes(.comparesPartOfRange), request.compare.first?.rangeEnd.isEmpty == false {
                 request.compare[0].rangeEnd = Array(BulkClient.key(30).utf8)
             }
-            prepare(ReadAnswer(request, on: view, header: header), reply)
+            let answer = ReadAnswer(request, on: view, header: header)
+            ChunkedResponse(answer, DiskReads(request, on: view), by: self, reply: reply).begin()
         }
     }
 
@@ -40,7 +47,7 @@ extension MemberProcess {
     func respond(with answer: ReadAnswer, _ reply: @escaping (Reply) -> Void) {
         world.recorder.note(.wroteWithChunks, machine.number)
         for range in answer.ranges where makes(.respondsWithLaterChanges) { range.keepsView = false }
-        afterStep { [self] in prepare(answer, reply) }
+        ChunkedResponse(answer, .few, by: self, reply: reply).begin()
     }
 
     private func read(
@@ -70,47 +77,5 @@ extension MemberProcess {
             throw error
         }
         world.answers.judged(request, of: caller, isAllowed: true, by: self)
-    }
-
-    // MARK: Large reads
-
-    /// Some steps lie so far apart that commits, compactions and defragmentations fall between them.
-    private func afterStep(_ body: @escaping () -> Void) {
-        later(random.delay(around: random.one(in: 30) ? 150_000 : 100)) { [self] in
-            // A member that stops has ended its calls, and closes the file that the view reads.
-            if stopStage == .running || stopStage == .handingOver { body() }
-        }
-    }
-
-    private func prepare(_ answer: ReadAnswer, _ reply: @escaping (Reply) -> Void) {
-        do throws(EtcdError) {
-            if try answer.prepare(pairs: 1 + random.below(30)) { return write(answer, after: [], reply) }
-            if answer.measuringWaitsForDisk { _ = answer.move(to: core.applier.store.publisher.latest()) }
-            afterStep { [self] in prepare(answer, reply) }
-        } catch {
-            // A transaction's revisions are checked after its comparisons. Its client judges the refusal.
-            if error == .compacted || error == .futureRevision { return reply(.failure(error)) }
-            fail(error, reply)
-        }
-    }
-
-    private func fail(_ error: EtcdError, _ reply: (Reply) -> Void) {
-        world.recorder.check(core.isDamaged, "m\(machine.number) cannot finish a response: \(error)")
-        reply(.failure(error))
-    }
-
-    private func write(_ answer: ReadAnswer, after written: [UInt8], _ reply: @escaping (Reply) -> Void) {
-        do throws(EtcdError) {
-            if random.one(in: 3), !answer.move(to: core.applier.store.publisher.latest()) {
-                for _ in 0...random.below(8) { try answer.copy(1 + random.below(600)) }
-                if makes(.losesCopiedPairs) { _ = try answer.nextChunk(1) }
-            }
-            let written = written + (try answer.nextChunk(1 + random.below(600)))
-            guard answer.unwritten == 0 else { return afterStep { [self] in write(answer, after: written, reply) } }
-            world.recorder.note(.readInChunks, machine.number, UInt64(written.count))
-            reply(.success(written))
-        } catch {
-            fail(error, reply)
-        }
     }
 }

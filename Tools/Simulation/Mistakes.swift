@@ -124,6 +124,18 @@ package enum Mistake: String, CaseIterable, Sendable {
     case respondsWithLaterChanges
     /// Leaves out a part of a response that it has copied in order to give up a view.
     case losesCopiedPairs
+    /// Does not tell a stalled read of compactions.
+    case keepsCompactedView
+    /// Lets a stalled read keep freed pages as if there were no quota.
+    case readsIntoQuota
+    /// Gives each response all the memory for copies.
+    case copiesWithoutLimit
+    /// Ends a read at its first timeout.
+    case endsSlowReads
+    /// Leaves a list that reaches uncached pairs on the threads for cached ones.
+    case blocksSharedReaders
+    /// Cuts a list to its limit before it is sorted.
+    case prunesBeforeSorting
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .followsAnyLeader].contains(self)
@@ -135,9 +147,10 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .keepsOldPermissions: .permissions
         case .renewsWithoutQuorum, .revokesAsFormerLeader: .longLeases
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
-        case .trustsSnapshotFile, .outwaitsCompaction, .compactsIntoQuota, .losesReturningLeaf: .filling
+        case .trustsSnapshotFile, .outwaitsCompaction, .compactsIntoQuota, .losesReturningLeaf, .readsIntoQuota:
+            .filling
         case .hashesDroppedRecords: .sparse
-        case .comparesPartOfRange: .lists
+        case .comparesPartOfRange, .copiesWithoutLimit, .blocksSharedReaders, .prunesBeforeSorting: .lists
         case .losesCompactedEvents, .cancelsLaggingWatchers, .losesEventsAtSplit: .sharedStreams
         case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries
         case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,

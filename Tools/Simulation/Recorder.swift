@@ -30,6 +30,7 @@ final class Recorder {
         case operated, replacementJudged, endedWithLeader
         case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers, readCompactedHistory
         case waitedForCompaction, prefetched, waitedForSnapshot
+        case readMoved, readCopied, readTimedOut, readEndedNearQuota
     }
 
     /// One happening; the numbers mean what the kind says.

@@ -8,7 +8,7 @@ package enum DiskReads: Sendable {
     case many
 
     /// As many as the gets of a small transaction need: a fraction of a second on a slow disk.
-    static let fewPages = 8
+    package static let fewPages = 8
     /// Asking costs a system call for each pair. Ranges that run on an event loop have no more than this.
     package static let pairsAsked = 256
 

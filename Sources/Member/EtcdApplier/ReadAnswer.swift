@@ -93,6 +93,19 @@ package final class ReadAnswer: @unchecked Sendable {
         return true
     }
 
+    /// The same on the threads for `diskReads`, which it raises if the next step needs others. Measuring may take long then, and so
+    /// goes on in the `newest` view.
+    package func prepare(
+        pairs: Int? = nil, _ diskReads: inout DiskReads, newest: @autoclosure () -> StoreView
+    ) throws(EtcdError) -> Bool {
+        let isPrepared = try prepare(pairs: pairs ?? ChunkedRange.pairsPerStep)
+        if measuringWaitsForDisk {
+            diskReads = .many
+            _ = move(to: newest())
+        }
+        return isPrepared
+    }
+
     /// See ``ChunkedRange/measuringWaitsForDisk``.
     package var measuringWaitsForDisk: Bool {
         comparisons?.waitsForDisk ?? unmeasured.last?.measuringWaitsForDisk ?? false
@@ -135,9 +148,21 @@ package final class ReadAnswer: @unchecked Sendable {
         }
     }
 
-    /// Whether the next chunk of `limit` bytes needs ``DiskReads/many``.
-    package func waitsForDisk(inNext limit: Int) -> Bool {
-        ChunkedRange.waitForDisk(ranges, inNext: limit)
+    /// Works on the next `chunk` on the threads for `diskReads`, and returns true when it is complete. Otherwise it has raised
+    /// `diskReads`, or has used up its turn.
+    package func fill(
+        _ chunk: inout [UInt8], until limit: Int, _ diskReads: inout DiskReads, hasTime: () -> Bool
+    ) throws(EtcdError) -> Bool {
+        if diskReads == .many {
+            repeat { if try extend(&chunk, until: limit) { return true } } while hasTime()
+            return false
+        }
+        if ChunkedRange.waitForDisk(ranges, inNext: limit) {
+            diskReads = .many
+            return false
+        }
+        chunk = try nextChunk(limit)
+        return true
     }
 
     /// A little fewer pairs than the store asks of the disk together.

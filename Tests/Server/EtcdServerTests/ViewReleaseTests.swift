@@ -1,3 +1,4 @@
+import EtcdApplier
 import EtcdBackend
 import EtcdDisk
 import EtcdMVCC
@@ -24,10 +25,12 @@ import Testing
 
         func poll(_ bytes: Int, _ loop: EmbeddedEventLoop) {
             if outcome == "fails" { return release.end() }
-            while release.nextStep(isWritable: false, bytes: bytes, on: loop, move: { _ in canMove }, resume: {})
-                == .copy
-            {
-                (outcome, canMove) = ("copies", true)
+            while true {
+                switch release.nextStep(isWritable: false, bytes: bytes, on: loop, move: { _ in canMove }, resume: {}) {
+                case .copy: (outcome, canMove) = ("copies", true)
+                case .end: return outcome = "fails"
+                case .wait, .makeChunk: return
+                }
             }
         }
     }

@@ -162,11 +162,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
                     release = ViewRelease(answer.ranges.first?.view ?? view, reads)
                 }
                 self.answer = answer
-                let isPrepared = try answer.prepare()
-                if answer.measuringWaitsForDisk {
-                    diskReads = .many
-                    _ = answer.move(to: reads.publisher.latest())
-                }
+                let isPrepared = try answer.prepare(&diskReads, newest: reads.publisher.latest())
                 guard hasMemory(for: answer) else { return }
                 // Other reads have their turn between two steps.
                 guard isPrepared else { return prepare() }
@@ -189,25 +185,16 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         of answer: ReadAnswer, after begun: [UInt8] = [],
         _ body: @escaping @Sendable (Result<[UInt8], any Error>) -> Void
     ) {
-        func continueLater(after chunk: [UInt8]) {
-            threads.submit { [self] _ in
-                if !isOver.load(ordering: .relaxed) { makeChunk(of: answer, after: chunk, body) }
-            }
-        }
-        if diskReads != .many, answer.waitsForDisk(inNext: LargeReads.chunkBytes) {
-            diskReads = .many
-            return continueLater(after: begun)
-        }
         let result: Result<[UInt8], any Error>
         do {
             var chunk = begun
-            if diskReads == .many {
-                let end = Clock.nanoseconds + Self.turn
-                while try !answer.extend(&chunk, until: LargeReads.chunkBytes) {
-                    if Clock.nanoseconds >= end { return continueLater(after: chunk) }
+            let end = Clock.nanoseconds + Self.turn
+            guard
+                try answer.fill(&chunk, until: LargeReads.chunkBytes, &diskReads, hasTime: { Clock.nanoseconds < end })
+            else {
+                return threads.submit { [self, chunk] _ in
+                    if !isOver.load(ordering: .relaxed) { makeChunk(of: answer, after: chunk, body) }
                 }
-            } else {
-                chunk = try answer.nextChunk(LargeReads.chunkBytes)
             }
             result = .success(chunk)
         } catch {
@@ -261,15 +248,18 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         ) { [weak self] in
             self?.readNext()
         }
-        guard step != .wait else { return }
-        isReading = true
-        guard step == .makeChunk else {
-            return reads.copyChunk(by: answer.copy, on: call.eventLoop) { [self] error in
+        isReading = step != .wait
+        switch step {
+        case .wait: break
+        case .end: giveUp()
+        case .copy:
+            reads.copyChunk(by: answer.copy, on: call.eventLoop) { [self] error in
                 isReading = false
                 if let error { take(.failure(error), of: answer) } else { readNext() }
             }
+        case .makeChunk:
+            threads.submit { [self] _ in makeChunk(of: answer) { [self] chunk in take(chunk, of: answer) } }
         }
-        threads.submit { [self] _ in makeChunk(of: answer) { [self] chunk in take(chunk, of: answer) } }
     }
 
     private func take(_ chunk: Result<[UInt8], any Error>, of answer: ReadAnswer) {

@@ -90,8 +90,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         release = ViewRelease(view, service.large)
         diskReads = DiskReads(request, on: view)
         release?.watch(on: call.eventLoop, link: call.followLink()) { [weak self] in
-            self?.end()
-            self?.call.finish(LargeReads.tooSlow)
+            self?.finish(LargeReads.tooSlow)
         }
         readNext()
     }
@@ -105,6 +104,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
                 self?.readNext()
             }
             if step == .copy { copy(range) }
+            if step == .end { finish(LargeReads.tooSlow) }
             guard step == .makeChunk else { return }
         } else if !call.isWritable {
             return
