@@ -90,6 +90,25 @@ def test_a_comparison_with_a_damaged_value_takes_no_wrong_branch(member_with, ta
     assert isinstance(answer, Failure) or answer.succeeded
 
 
+@pytest.mark.parametrize("is_replayed", [False, True])
+@pytest.mark.parametrize("method", ["KV.Put", "KV.DeleteRange"])
+def test_no_event_lacks_its_previous_value_because_that_is_damaged(member_with, method, is_replayed):
+    member = member_with(None).start()
+    # The other pairs keep the next change out of the damaged leaf.
+    write(member, (b"balance", b"amount=1000"), *[(b"other", b"." * 2000)] * 12)
+    with closing(Client(member.endpoint)) as client:
+        stream = client.watch()
+        if not is_replayed:
+            stream.created(key=b"balance", prev_kv=True)
+        overwrite(member, b"amount=1000", b"9", skip=7)
+        change = client.call(method, key=b"balance")
+        if is_replayed:
+            stream.create(key=b"balance", prev_kv=True, start_revision=change.header.revision)
+        while not isinstance(response := stream.next(), Failure):
+            assert not response.events
+    member.kill()
+
+
 def passes(member):
     with urllib.request.urlopen(f"http://{member.endpoint}/metrics", timeout=10) as answer:
         return float(re.search(rb"^swift_etcd_disk_backend_scrub_passes_total (\S+)", answer.read(), re.MULTILINE)[1])

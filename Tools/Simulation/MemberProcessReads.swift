@@ -22,7 +22,11 @@ extension MemberProcess {
             if makes(.prunesBeforeSorting), request.sortOrder == .ascend { request.sortOrder = .none }
             // As if the first pairs of a far longer range had been cached.
             let judged = random.one(in: 2) ? diskReads : .zero
-            ChunkedResponse(try ReadAnswer(request, on: view, header: header), judged, by: self, reply: reply).begin()
+            var header = header
+            header.revision = view.currentRevision
+            let response = SimulatedResponse(
+                try ReadAnswer(request, on: view, header: header), judged, by: self, reply: reply)
+            if random.one(in: 3) { response.beginStream(header) } else { response.begin() }
         }
     }
 
@@ -39,7 +43,7 @@ extension MemberProcess {
                 request.compare[0].rangeEnd = Array(BulkClient.key(30).utf8)
             }
             let answer = ReadAnswer(request, on: view, header: header)
-            ChunkedResponse(answer, DiskReads(request, on: view), by: self, reply: reply).begin()
+            SimulatedResponse(answer, DiskReads(request, on: view), by: self, reply: reply).begin()
         }
     }
 
@@ -47,7 +51,7 @@ extension MemberProcess {
     func respond(with answer: ReadAnswer, _ reply: @escaping (Reply) -> Void) {
         world.recorder.note(.wroteWithChunks, machine.number)
         for range in answer.ranges where makes(.respondsWithLaterChanges) { range.keepsView = false }
-        ChunkedResponse(answer, .few, by: self, reply: reply).begin()
+        SimulatedResponse(answer, .few, by: self, reply: reply).begin()
     }
 
     private func read(

@@ -136,6 +136,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case blocksSharedReaders
     /// Cuts a list to its limit before it is sorted.
     case prunesBeforeSorting
+    /// Sends the messages of a streamed range twice.
+    case repeatsStreamMessages
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .followsAnyLeader].contains(self)
@@ -150,7 +152,9 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .trustsSnapshotFile, .outwaitsCompaction, .compactsIntoQuota, .losesReturningLeaf, .readsIntoQuota:
             .filling
         case .hashesDroppedRecords: .sparse
-        case .comparesPartOfRange, .copiesWithoutLimit, .blocksSharedReaders, .prunesBeforeSorting: .lists
+        case .comparesPartOfRange, .copiesWithoutLimit, .blocksSharedReaders, .prunesBeforeSorting,
+            .repeatsStreamMessages:
+            .lists
         case .losesCompactedEvents, .cancelsLaggingWatchers, .losesEventsAtSplit: .sharedStreams
         case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries
         case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,

@@ -150,12 +150,12 @@ final class SharedStreamClient: SimulatedClient {
             watch = progressed(watch, to: revision)
         } else {
             watch.fragments += response.events
-            if !response.fragment { takeEvents(&watch, from: session.process) }
+            if !response.fragment { takeEvents(&watch) }
         }
         session.watches[id] = watch
     }
 
-    private func takeEvents(_ watch: inout Watch, from process: MemberProcess) {
+    private func takeEvents(_ watch: inout Watch) {
         let model = world.observer.model
         let last = watch.fragments.last?.kv.modRevision ?? 0
         let events = watch.fragments.map(KeyValueModel.Event.init)
@@ -165,8 +165,7 @@ final class SharedStreamClient: SimulatedClient {
         for (sent, event) in zip(watch.fragments, events) where !Injuries.isProbe(event.key) {
             let before = watch.request.previousKeyValue ? model.value(of: event.key, at: event.revision - 1) : nil
             let previous = sent.hasPrevKv ? String(decoding: sent.prevKv.value, as: UTF8.self) : nil
-            // As in etcd, a previous value that cannot be read is left out.
-            let mayLack = event.revision <= model.compactedRevision || process.machine.isInjured || !process.isAlive
+            let mayLack = event.revision <= model.compactedRevision
             require(previous == before || previous == nil && mayLack, "gets a wrong previous value with \(event)")
         }
         (watch.next, watch.fragments) = (last + 1, [])

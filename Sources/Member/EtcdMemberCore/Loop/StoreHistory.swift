@@ -1,9 +1,20 @@
 import EtcdMVCC
 import EtcdWatch
+import Synchronization
 
 /// A view of the store as the watchers read history from it.
 struct StoreHistory: WatchHistory {
+    /// Why a read has failed, on whichever thread.
+    final class Failure: Sendable {
+        private let error = Mutex<(any Error)?>(nil)
+
+        func note(_ new: any Error) { error.withLock { $0 = new } }
+        func take() -> (any Error)? { error.withLock { $0.take() } }
+    }
+
     let view: StoreView
+    /// Told of a previous pair that cannot be read. No event that was made without it may be sent.
+    let unreadable: Failure
     /// Called for each single read.
     let countRead: @Sendable () -> Void
 
@@ -54,8 +65,13 @@ struct StoreHistory: WatchHistory {
         guard revision > 1 else { return nil }
         countRead()
         var found: [UInt8]?
-        let result = try? view.range(key: key, end: nil, revision: revision - 1) { found = [UInt8]($0.encoded) }
-        return result == nil ? nil : found
+        do throws(StoreError) {
+            _ = try view.range(key: key, end: nil, revision: revision - 1) { found = [UInt8]($0.encoded) }
+        } catch {
+            if case .compacted = error { return nil }
+            unreadable.note(error)
+        }
+        return found
     }
 }
 

@@ -68,6 +68,7 @@ package final class WatchLoop {
     package var briefResponses = 16
 
     private let hub: WatchHub
+    private let unreadable = StoreHistory.Failure()
     private let countRead: @Sendable () -> Void
     private let progressInterval: Int64
     private var nextProgress: Int64
@@ -156,8 +157,15 @@ package final class WatchLoop {
             nextProgress = now + progressInterval
             for id in streams.sorted(by: Self.isBefore) { hub.progressTick(on: id) }
         }
-        if hub.needsCatchUp || readsCompactedHistory, let history = hub.follow(history(newest())) { catchUp(history) }
+        if hub.needsCatchUp || readsCompactedHistory, let history = hub.follow(history(newest())) {
+            do { try hub.catchUpStep(history: history, byteBudget: historyBytes) } catch { unreadable.note(error) }
+        }
         (pending.deliveries, pending.reads) = (hub.drainOutput(), hub.drainReads())
+        // Asked last, since another thread may have finished one of these responses just now.
+        if let error = unreadable.take() {
+            // The store is damaged: no watcher can be served any more. On this code clients resume at another member.
+            for id in streams.sorted(by: Self.isBefore) { end(id, EtcdError(.unavailable, "etcdserver: \(error)")) }
+        }
         defer { pending = Orders() }
         return pending
     }
@@ -188,17 +196,9 @@ package final class WatchLoop {
         pending.taken.sort { Self.isBefore($0.stream, $1.stream) }
     }
 
-    private func catchUp(_ history: any WatchHistory) {
-        do {
-            try hub.catchUpStep(history: history, byteBudget: historyBytes)
-        } catch {
-            // The store's history is damaged: no watcher can be served any more. On this code clients resume at another member.
-            let reason = EtcdError(.unavailable, "etcdserver: \(error)")
-            for id in streams.sorted(by: Self.isBefore) { end(id, reason) }
-        }
+    private func history(_ view: StoreView) -> StoreHistory {
+        StoreHistory(view: view, unreadable: unreadable, countRead: countRead)
     }
-
-    private func history(_ view: StoreView) -> StoreHistory { StoreHistory(view: view, countRead: countRead) }
 
     /// Sets have an order of their own in each process, and a simulated run must be the same in all.
     static func isBefore(_ first: WatchStreamID, _ second: WatchStreamID) -> Bool { first.rawValue < second.rawValue }

@@ -118,7 +118,11 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
                 guard let range = try known ?? source.map({ try ChunkedRange($0.request, on: $0.view) }) else {
                     invariantFailure("a stream reads without a range")
                 }
-                return (range, try Self.step(of: range, header, claim, diskReads))
+                var diskReads = diskReads
+                let message = try range.nextMessage(
+                    header, until: Self.bytesPerChunk, &diskReads, newest: publisher.latest())
+                claim.resize(to: max(Self.bytesPerChunk, range.longestPair) + range.mostHeldBytes)
+                return (range, diskReads, message)
             }
             call.eventLoop.execute { [self] in take(result) }
         }
@@ -133,48 +137,19 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         }
     }
 
-    private enum Step {
-        case measured
-        case waitsForDisk
-        /// A `RangeStreamResponse`, in parts.
-        case chunk([[UInt8]], isLast: Bool)
-    }
-
-    private static func step(
-        of range: ChunkedRange, _ header: ResponseHeader, _ claim: SharedBudget.Claim, _ diskReads: DiskReads
-    ) throws(EtcdError) -> Step {
-        let isPrepared = try range.prepare()
-        claim.resize(to: max(bytesPerChunk, range.longestPair) + range.mostHeldBytes)
-        if !isPrepared { return range.measuringWaitsForDisk ? .waitsForDisk : .measured }
-        if diskReads != .many, ChunkedRange.waitForDisk([range], inNext: bytesPerChunk) { return .waitsForDisk }
-        var writer = WireWriter(capacity: min(bytesPerChunk, range.length))
-        let hasMore = try range.write(to: &writer, until: bytesPerChunk)
-        let pairs = writer.bytes
-        if hasMore {
-            return .chunk([KeyValueResponse.streamPieceHead(length: pairs.count), pairs], isLast: false)
-        }
-        let end = RangeResponseWriter(header: nil).finish(more: range.more, count: range.count).bytes
-        let head = KeyValueResponse.streamPieceHead(length: pairs.count + end.count, header: header)
-        return .chunk([head, pairs, end], isLast: true)
-    }
-
-    private func take(_ result: Result<(ChunkedRange, Step), any Error>) {
+    private func take(_ result: Result<(ChunkedRange, DiskReads, ChunkedRange.Message?), any Error>) {
         isReading = false
         guard !isOver else { return }
         do {
-            let step: Step
-            (range, step) = try result.get()
+            let message: ChunkedRange.Message?
+            (range, diskReads, message) = try result.get()
             if let (permit, request) = checked {
                 try service.batchers.authority.confirm(permit) { walk throws(EtcdError) in try walk.check(request) }
             }
-            if case .waitsForDisk = step {
-                diskReads = .many
-                _ = range?.move(to: publisher.latest())
-            }
-            guard case .chunk(let message, let isLast) = step else { return readNext() }
+            guard let message else { return readNext() }
             release?.noteChunk()
-            call.send(parts: message)
-            if isLast { finish(.ok) } else { readNext() }
+            call.send(parts: message.parts)
+            if message.isLast { finish(.ok) } else { readNext() }
         } catch let error as EtcdError {
             finish(Status(error))
         } catch {

@@ -20,9 +20,11 @@ struct ResponseWork {
 }
 
 /// A response that is measured in steps and sent in chunks, to a client that may stall.
-final class ChunkedResponse {
+final class SimulatedResponse {
     private let process: MemberProcess
     private let answer: ReadAnswer
+    /// If the one range of `answer` is sent as `RangeStream` does.
+    private var stream: (range: ChunkedRange, header: ResponseHeader)?
     private let reply: (MemberProcess.Reply) -> Void
     private var diskReads: DiskReads
     private var held: HeldView?
@@ -36,6 +38,7 @@ final class ChunkedResponse {
     private var copiedBytes = 0 { didSet { process.responses.copiedBytes += copiedBytes - oldValue } }
 
     private var world: World { process.world }
+    private var unwritten: Int { stream?.range.unwrittenBytes ?? answer.unwritten }
     private var member: Int { process.machine.number }
     private var newest: StoreView { process.core.applier.store.publisher.latest() }
 
@@ -55,6 +58,12 @@ final class ChunkedResponse {
 
     func begin() { afterStep(prepare) }
 
+    /// The client gets the stream's messages merged.
+    func beginStream(_ header: ResponseHeader) {
+        stream = answer.ranges.first.map { ($0, header) }
+        afterStep(makeChunk)
+    }
+
     /// Some steps lie so far apart that commits, compactions and defragmentations fall between them.
     private func afterStep(_ body: @escaping () throws(EtcdError) -> Void) {
         after(process.random.delay(around: process.random.one(in: 30) ? 150_000 : 100), body)
@@ -66,7 +75,7 @@ final class ChunkedResponse {
             guard process.stopStage == .running || process.stopStage == .handingOver else { return }
             do throws(EtcdError) { try body() } catch {
                 // A transaction's revisions are checked after its comparisons. Its client judges the refusal.
-                let isRefused = answer.length == 0 && (error == .compacted || error == .futureRevision)
+                let isRefused = answer.ranges.isEmpty && (error == .compacted || error == .futureRevision)
                 world.recorder.check(
                     isRefused || process.core.isDamaged, "m\(member) cannot finish a response: \(error)")
                 end(.failure(error))
@@ -84,7 +93,20 @@ final class ChunkedResponse {
         if isPrepared { try makeChunk() } else { afterStep(prepare) }
     }
 
-    private func makeChunk() throws(EtcdError) { try continueChunk([], until: 1 + process.random.below(600)) }
+    private func makeChunk() throws(EtcdError) {
+        let limit = 1 + process.random.below(600)
+        guard let (range, header) = stream else { return try continueChunk([], until: limit) }
+        let pairs = 1 + process.random.below(30)
+        guard let message = try range.nextMessage(header, until: limit, pairs: pairs, &diskReads, newest: newest) else {
+            return afterStep(makeChunk)
+        }
+        let decoded = try? Etcdserverpb_RangeStreamResponse(serializedBytes: Array(message.parts.joined()))
+        guard let chunk: [UInt8] = try? decoded?.rangeResponse.serializedBytes() else {
+            return world.recorder.violate("a message of a stream does not decode")
+        }
+        if process.makes(.repeatsStreamMessages) { written += chunk }
+        send(chunk, isLast: message.isLast)
+    }
 
     private func continueChunk(_ begun: [UInt8], until limit: Int) throws(EtcdError) {
         var chunk = begun
@@ -93,15 +115,19 @@ final class ChunkedResponse {
         } else if try !answer.fill(&chunk, until: limit, &diskReads, hasTime: { process.random.one(in: 2) }) {
             return after(100) { [self] () throws(EtcdError) in try continueChunk(chunk, until: limit) }
         }
+        send(chunk, isLast: unwritten == 0)
+    }
+
+    private func send(_ chunk: [UInt8], isLast: Bool) {
         judgeThread(of: chunk)
         written += chunk
-        guard answer.unwritten > 0 else {
+        if isLast {
             world.recorder.note(.readInChunks, member, UInt64(written.count))
             return end(.success(written))
         }
         let now = world.simulator.now
         timesOutAt = now + process.responses.timeout
-        if world.lasting == nil, !world.isHealed, answer.length > 200, process.random.one(in: 8) {
+        if world.lasting == nil, !world.isHealed, unwritten > 100, process.random.one(in: 6) {
             stalledUntil = now + process.random.delay(around: 1_000_000)
         }
         afterStep(step)
@@ -116,8 +142,8 @@ final class ChunkedResponse {
             if held?.timeOut() == true { return giveUp(.readTimedOut) }
         }
         let view = process.makes(.keepsCompactedView) ? answer.ranges.first?.view ?? newest : newest
-        if copiedBytes > 0 { copiedBytes = answer.unwritten }
-        switch held?.nextStep(newest: view, isWritable: isWritable, bytes: answer.unwritten, move: move) {
+        if copiedBytes > 0 { copiedBytes = unwritten }
+        switch held?.nextStep(newest: view, isWritable: isWritable, bytes: unwritten, move: move) {
         case .makeChunk: try makeChunk()
         case .copy:
             world.recorder.note(.readCopied, member)
@@ -139,12 +165,12 @@ final class ChunkedResponse {
             return true
         }
         hasFailedToMove = true
-        if hasRoom { copiedBytes = answer.unwritten }
+        if hasRoom { copiedBytes = unwritten }
         return false
     }
 
     private var hasRoom: Bool {
-        process.responses.copiedBytes - copiedBytes + answer.unwritten <= process.responses.copies.limit
+        process.responses.copiedBytes - copiedBytes + unwritten <= process.responses.copies.limit
     }
 
     private func giveUp(_ cause: Recorder.Kind) {
