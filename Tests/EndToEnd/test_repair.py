@@ -136,6 +136,19 @@ def test_without_a_majority_it_waits_alive_and_goes_on_after_a_kill(cluster_with
     assert_repaired(cluster, member)
 
 
+def test_it_is_repaired_by_members_that_have_replaced_all_that_it_knew(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS, strict_reconfig_check=False)
+    member, *known = cluster.members
+    fill(member)
+    member.stop()
+    database(member).write_bytes(database(member).read_bytes()[:9000])
+    for old in known:
+        cluster.move_leader(cluster.add(OURS))
+        cluster.remove(old)
+    member.launch()
+    assert_repaired(cluster, member)
+
+
 def test_a_learner_is_repaired_by_the_only_voter(cluster_with):
     cluster = filled(cluster_with, OURS)
     learner = cluster.add(OURS, learner=True)

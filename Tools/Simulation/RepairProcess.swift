@@ -32,6 +32,11 @@ final class RepairProcess {
         }
     }
 
+    func noteCaller(_ member: UInt64) {
+        guard let caller = world.machines.first(where: { $0.memberID == member }) else { return }
+        repair.noteCaller(at: [World.url(caller.number)])
+    }
+
     func ask() {
         let step = repair.next()
         var isOver = false

@@ -220,6 +220,7 @@ final class World {
     }
 
     private func deliver(_ message: Message, to number: Int) -> Bool {
+        machines[number].repair?.noteCaller(message.from)
         guard let process = machines[number].process, process.opened.memberID == message.to else { return false }
         if process.core.applier.cluster.removed.contains(message.from) {
             // As the transport refuses a removed member, and says so.

@@ -49,6 +49,9 @@ package struct StoreRepair {
     private var leader: [String] = []
     private var asksLeader = false
     private var position = 0
+    private var asked: [String] = []
+    /// The last member to call from an address that the directory does not know.
+    private var caller: [String]?
     /// Requests since a leader last answered.
     private var misses = 0
     private var isAsking = false
@@ -64,6 +67,15 @@ package struct StoreRepair {
         pause = Int64(directory.damagedFiles * directory.damagedFiles / 10)
     }
 
+    /// A member of the cluster has sent Raft's traffic. It is asked too if the known ones name no leader: all of those may have been
+    /// replaced since this member's log ended.
+    package mutating func noteCaller(at urls: [String]) {
+        if !urls.isEmpty, !directory.peers.contains(urls) { caller = urls }
+    }
+
+    /// Whether each known member has had its chance to name the leader.
+    private var lacksLeader: Bool { misses > 2 * directory.peers.count }
+
     package mutating func next() -> Step {
         invariant(!directory.peers.isEmpty, "a repair has nobody to ask")
         isAsking = true
@@ -72,8 +84,10 @@ package struct StoreRepair {
         request.isDecided = directory.decision == .giveWay
         asksLeader = !leader.isEmpty
         if !asksLeader { position += 1 }
-        let urls = asksLeader ? leader : directory.peers[position % directory.peers.count]
-        return Step(pause: pause, urls: urls, request: request)
+        var peers = directory.peers
+        if lacksLeader, let caller { peers.append(caller) }
+        asked = asksLeader ? leader : peers[position % peers.count]
+        return Step(pause: pause, urls: asked, request: request)
     }
 
     /// Takes the answer to the last step, nil if there was none.
@@ -101,7 +115,7 @@ package struct StoreRepair {
         pause = Self.pollPause
         let earlierMisses = misses
         misses = 0
-        if !asksLeader { leader = directory.peers[position % directory.peers.count] }
+        leader = asked
         switch offer {
         case .comparing, .sending: return nil
         case .noMajority: return .noMajority
@@ -116,8 +130,7 @@ package struct StoreRepair {
         case .notLeader, nil: leader = []
         }
         misses = earlierMisses + 1
-        // Each member has had its chance to name the leader.
-        return misses > 2 * directory.peers.count ? .noLeader : nil
+        return lacksLeader ? .noLeader : nil
     }
 
     /// Whether `message` came with the store for this repair. Snapshots that Raft has sent were not compared with a majority.

@@ -111,6 +111,8 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     /// Decides by the head whether the body is wanted.
     private func begin() {
         if core.settings.takesOnlySnapshots, path.hasPrefix("/raft"), path != "/raft/snapshot" {
+            let headers = headers
+            if core.identity.refusal(of: headers) == nil { core.settings.noteCaller(headers.peerURLs) }
             return refuse(PeerResponse(status: 503, text: "this member is being repaired\n"))
         }
         switch path {

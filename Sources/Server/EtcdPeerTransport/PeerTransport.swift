@@ -58,6 +58,8 @@ package final class PeerTransport: Sendable {
         package var backlogBytes = PeerBacklog.byteLimit
         /// Whether all of Raft's other traffic is refused, so that peers take this member for down: it is being repaired.
         package var takesOnlySnapshots = false
+        /// Gets the peer URLs of a member of this cluster whose traffic is refused for that reason.
+        package var noteCaller: @Sendable ([String]) -> Void = { _ in }
         /// For snapshots between swift-etcd members; nil to send and take them uncompressed.
         package var compression: ChunkCompression?
         package var transferLimits = TransferLimits()

@@ -41,6 +41,8 @@ struct RepairRun {
         let relation = Mutex<Lineage.Relation?>(nil)
         /// ``StoreRepair/isHistoryContinued``.
         let mayRelay = Atomic(false)
+        /// For ``StoreRepair/noteCaller(at:)``.
+        let caller = Mutex<[String]>([])
     }
 
     func run(cause: DatabaseDamage, wasRunning: Bool, until isStopped: () -> Bool) async throws -> Outcome {
@@ -134,6 +136,7 @@ struct RepairRun {
             logger: logger, dialler: tls.dialler
         ).following(configuration, compression: compression)
         settings.takesOnlySnapshots = true
+        settings.noteCaller = { urls in arrival.caller.withLock { $0 = urls } }
         let (standing, database) = (self.standing(of: directory, arrival), directory.paths.database)
         let events = PeerEvents(
             received: { received in
@@ -152,6 +155,7 @@ struct RepairRun {
     ) async -> Fetched {
         var reminders: [String: Int64] = [:]
         while true {
+            repair.noteCaller(at: arrival.caller.withLock { $0 })
             let step = repair.next()
             let due = Clock.milliseconds + step.pause
             while true {
