@@ -4,6 +4,8 @@ import shutil
 import signal
 import urllib.error
 import urllib.request
+from contextlib import suppress
+from http.client import HTTPException
 from pathlib import Path
 
 import pytest
@@ -147,6 +149,35 @@ def test_it_is_repaired_by_members_that_have_replaced_all_that_it_knew(cluster_w
         cluster.remove(old)
     member.launch()
     assert_repaired(cluster, member)
+
+
+def test_json_calls_are_not_passed_to_a_forced_copy_at_a_former_members_address(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS, strict_reconfig_check=False)
+    member, *others = cluster.members
+    former, leader = sorted(others, key=lambda other: other.id)
+    fill(member)
+    former.stop()
+    cluster.move_leader(leader)
+    cluster.remove(former)
+    cluster.add(OURS)
+    member.stop()
+    database(member).write_bytes(database(member).read_bytes()[:9000])
+    for _ in range(40):
+        leader.put("prolongs the repair", "." * 1_000_000)
+    former.options["force-new-cluster"] = True
+    former.start()
+    member.launch()
+
+    def is_over():
+        with suppress(OSError, HTTPException):
+            status_of(member, "/v3/kv/put", b'{"key": "a2V5"}')
+        # The copy has removed it, which ends any member that hears so.
+        return REPAIRED in member.log() or member.process.poll() is not None
+
+    wait_until(is_over, "the repair to end", interval=0.005)
+    member.kill()
+    reconnect(former)
+    assert former.get("key") is None
 
 
 def test_a_learner_is_repaired_by_the_only_voter(cluster_with):

@@ -41,8 +41,8 @@ package struct StoreRepair {
     package private(set) var directory: DamagedDirectory
     /// Why a person has to decide, by the last leader that has answered.
     package var undecided: Lineage.Relation? { directory.mark.relation }
-    /// Whether the last answer came from a leader whose history continues this member's.
-    package private(set) var isHistoryContinued = false
+    /// The peer URLs of the last answer, if that came from a leader whose history continues this member's.
+    package private(set) var provenLeader: [String]?
     private var request: StoreRequest
     private var pause: Int64
     /// The leader as it was named last. It may have joined after the end of this member's log.
@@ -101,8 +101,8 @@ package struct StoreRepair {
             directory.mark.note(nil)
         }
         switch offer {
-        case .comparing, .sending, .noRoom, .failed: isHistoryContinued = true
-        default: isHistoryContinued = false
+        case .comparing, .sending, .noRoom, .failed: provenLeader = asked
+        default: provenLeader = nil
         }
         if obstacle != nil { reread.left -= 1 }
         guard obstacle != .removed, reread.left <= 0 || directory.decision == .keep else { return obstacle }

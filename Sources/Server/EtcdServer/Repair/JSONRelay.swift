@@ -13,39 +13,45 @@ import NIOCore
 struct JSONRelay: Sendable {
     /// Between two questions for the members' client URLs.
     private static let pause = Duration.seconds(2)
+    /// Between two looks for the leader. Calls are refused until there is one.
+    private static let leaderPause = Duration.milliseconds(10)
 
     private let router: ProxyV2Router
     private let settings: HTTPSettings
-    private let isAllowed: @Sendable () -> Bool
+    /// The peer URLs of the leader that continues this member's history. A copy of the cluster may run at any other address.
+    private let leader: @Sendable () -> [String]?
 
     /// Nil if the member has no such API.
     init?(
         _ configuration: MemberConfiguration, on loop: any EventLoop, logger: Logger,
-        while isAllowed: @escaping @Sendable () -> Bool
+        leader: @escaping @Sendable () -> [String]?
     ) {
         guard configuration.http.servesGateway, let dialler = try? MemberTLS.proxyDialler(configuration, logger: logger)
         else { return nil }
         let connections = MemberConnections(loop, configuration.v2.proxy, tls: dialler)
         router = ProxyV2Router(configuration, connections, logger, isRelay: true)
-        (settings, self.isAllowed) = (configuration.http, isAllowed)
+        (settings, self.leader) = (configuration.http, leader)
     }
 
     /// Follows the voters that answer until the task is cancelled.
-    func follow(cluster id: UInt64, as member: UInt64, peers: [[String]], through transport: PeerTransport) async {
+    func follow(cluster id: UInt64, as member: UInt64, through transport: PeerTransport) async {
         let queries = PeerQueries(transport, logger: router.logger)
+        var peerURLs: [String]?
         repeat {
-            let cluster = await queries.anyCluster(at: Array(peers.joined()), timeout: PeerQueries.timeout)
+            peerURLs = leader()
+            guard let peerURLs else { continue }
+            let cluster = await queries.anyCluster(at: peerURLs, timeout: PeerQueries.timeout)
             guard let cluster, cluster.id == id else { continue }
             let voters = cluster.members.filter { $0.id != member && !$0.isLearner }
             let urls = await zip(voters, queries.versions(of: voters)).filter { $1 != nil }.flatMap(\.0.clientURLs)
             router.connections.loop.execute { router.replaceEndpoints(urls) }
-        } while (try? await Task.sleep(for: Self.pause)) != nil
+        } while (try? await Task.sleep(for: peerURLs == nil ? Self.leaderPause : Self.pause)) != nil
     }
 
     /// Nil for a call that this member refuses itself. Those for maintenance are about the member that gets them.
     func stream(_ call: HTTPCall, isSecure: Bool) -> (any HTTPStreamHandler)? {
         let request = call.request
-        guard isAllowed(), JSONGateway.owns(request.path), !request.path.contains("/maintenance/"),
+        guard leader() != nil, JSONGateway.owns(request.path), !request.path.contains("/maintenance/"),
             request.header(ProxyV2Router.relayHeader) == nil, !router.available.isEmpty,
             HTTPAccess(settings, isSecure: isSecure, auth: nil).refusal(of: request) == nil
         else { return nil }

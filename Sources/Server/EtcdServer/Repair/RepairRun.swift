@@ -39,8 +39,8 @@ struct RepairRun {
         let message = Mutex<Message?>(nil)
         /// Why the member waits for a person, if it does.
         let relation = Mutex<Lineage.Relation?>(nil)
-        /// ``StoreRepair/isHistoryContinued``.
-        let mayRelay = Atomic(false)
+        /// ``StoreRepair/provenLeader``.
+        let leader = Mutex<[String]?>(nil)
         /// For ``StoreRepair/noteCaller(at:)``.
         let caller = Mutex<[String]>([])
     }
@@ -105,10 +105,10 @@ struct RepairRun {
         let relay =
             repair.directory.damage.kind == .corrupt
             ? JSONRelay(
-                configuration, on: group.next(), logger: logger, while: { arrival.mayRelay.load(ordering: .relaxed) })
+                configuration, on: group.next(), logger: logger, leader: { arrival.leader.withLock { $0 } })
             : nil
-        let (cluster, member, urls) = (repair.directory.clusterID, repair.directory.memberID, repair.directory.peers)
-        let following = Task { await relay?.follow(cluster: cluster, as: member, peers: urls, through: peers) }
+        let (cluster, member) = (repair.directory.clusterID, repair.directory.memberID)
+        let following = Task { await relay?.follow(cluster: cluster, as: member, through: peers) }
         let result: Result<Fetched, any Error>
         do {
             for socket in peerSockets { try await peers.accept(from: socket.take(), tls: tls.forPeers(socket.url)) }
@@ -174,7 +174,7 @@ struct RepairRun {
             let obstacle = repair.take(offer)
             let relation = repair.undecided
             arrival.relation.withLock { $0 = relation }
-            arrival.mayRelay.store(repair.isHistoryContinued, ordering: .relaxed)
+            arrival.leader.withLock { [proven = repair.provenLeader] in $0 = proven }
             metrics.isUndecided.store(relation != nil, ordering: .relaxed)
             guard let obstacle else { continue }
             let (reason, advice) = obstacle.explanation
