@@ -414,6 +414,8 @@ def test_json_calls_are_passed_on_while_a_repair_waits_for_room(trouble):
     wait_until(lambda: "make room" in member.log() and "endpoints found" in member.log(), "the member to wait")
     assert status_of(member, "/v3/kv/put", b'{"key":"YQ==","value":"Yg=="}') == 200
     assert other.get("a") == "b"
+    # Only the leader has shown its history. Another listed address may have a copy of the cluster.
+    assert max(line.count("http://") for line in member.log().splitlines() if "endpoints found" in line) == 1
     assert status_of(member, "/v3/kv/put", b"{}") == 400
     assert [status_of(member, path, b"{}") for path in ("/v3/maintenance/defragment", "/v2/keys/a")] == [503, 503]
 

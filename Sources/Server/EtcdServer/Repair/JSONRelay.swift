@@ -6,15 +6,13 @@ import EtcdRPC
 import Logging
 import NIOCore
 
-/// Passes the calls of the JSON API to other members while this one's file is corrupt.
+/// Passes the calls of the JSON API to the leader while this member's file is corrupt.
 ///
 /// etcd would have exited. Here the port stays open for probes, so a balancer that only connects goes on sending calls. That API takes
 /// no rights from a certificate, so a caller gains none by this member's.
 struct JSONRelay: Sendable {
-    /// Between two questions for the members' client URLs.
-    private static let pause = Duration.seconds(2)
-    /// Between two looks for the leader. Calls are refused until there is one.
-    private static let leaderPause = Duration.milliseconds(10)
+    /// Between two looks at the leader. Calls are refused until its client URLs are known.
+    private static let pause = Duration.milliseconds(20)
 
     private let router: ProxyV2Router
     private let settings: HTTPSettings
@@ -33,19 +31,22 @@ struct JSONRelay: Sendable {
         (settings, self.leader) = (configuration.http, leader)
     }
 
-    /// Follows the voters that answer until the task is cancelled.
-    func follow(cluster id: UInt64, as member: UInt64, through transport: PeerTransport) async {
+    /// Follows the leader until the task is cancelled.
+    func follow(cluster id: UInt64, through transport: PeerTransport) async {
         let queries = PeerQueries(transport, logger: router.logger)
-        var peerURLs: [String]?
+        var followed: [String]?
         repeat {
-            peerURLs = leader()
-            guard let peerURLs else { continue }
-            let cluster = await queries.anyCluster(at: peerURLs, timeout: PeerQueries.timeout)
-            guard let cluster, cluster.id == id else { continue }
-            let voters = cluster.members.filter { $0.id != member && !$0.isLearner }
-            let urls = await zip(voters, queries.versions(of: voters)).filter { $1 != nil }.flatMap(\.0.clientURLs)
+            let peerURLs = leader()
+            guard peerURLs != followed else { continue }
+            followed = nil
+            router.connections.loop.execute { router.replaceEndpoints([]) }
+            guard let peerURLs, let cluster = await queries.anyCluster(at: peerURLs, timeout: PeerQueries.timeout),
+                cluster.id == id
+            else { continue }
+            let urls = cluster.members.first { $0.peerURLs.contains(where: peerURLs.contains) }?.clientURLs ?? []
             router.connections.loop.execute { router.replaceEndpoints(urls) }
-        } while (try? await Task.sleep(for: peerURLs == nil ? Self.leaderPause : Self.pause)) != nil
+            followed = peerURLs
+        } while (try? await Task.sleep(for: Self.pause)) != nil
     }
 
     /// Nil for a call that this member refuses itself. Those for maintenance are about the member that gets them.

@@ -107,8 +107,8 @@ struct RepairRun {
             ? JSONRelay(
                 configuration, on: group.next(), logger: logger, leader: { arrival.leader.withLock { $0 } })
             : nil
-        let (cluster, member) = (repair.directory.clusterID, repair.directory.memberID)
-        let following = Task { await relay?.follow(cluster: cluster, as: member, through: peers) }
+        let cluster = repair.directory.clusterID
+        let following = Task { await relay?.follow(cluster: cluster, through: peers) }
         let result: Result<Fetched, any Error>
         do {
             for socket in peerSockets { try await peers.accept(from: socket.take(), tls: tls.forPeers(socket.url)) }
