@@ -5,6 +5,7 @@ is frozen. Where the machine does not let a test mount, it is skipped.
 """
 
 import contextlib
+import http.client
 import json
 import os
 import signal
@@ -418,6 +419,26 @@ def test_json_calls_are_passed_on_while_a_repair_waits_for_room(trouble):
     assert max(line.count("http://") for line in member.log().splitlines() if "endpoints found" in line) == 1
     assert status_of(member, "/v3/kv/put", b"{}") == 400
     assert [status_of(member, path, b"{}") for path in ("/v3/maintenance/defragment", "/v2/keys/a")] == [503, 503]
+
+
+def test_json_calls_are_not_passed_to_a_cluster_that_takes_the_leaders_address(trouble):
+    cluster, _ = trouble(small_memory)
+    member = cluster.members[0]
+    member.stop()
+    leader = cluster.leader()
+    database(member).write_bytes(b"x" * 20_000)
+    member.launch()
+    wait_until(lambda: "make room" in member.log() and "endpoints found" in member.log(), "the member to wait")
+    with contextlib.closing(http.client.HTTPConnection(member.endpoint, timeout=30)) as connection:
+        connection.request("GET", "/livez")
+        connection.getresponse().read()
+        halt(member.process.pid)
+        leader.kill()
+        leader.data_dir, leader.initial_cluster = leader.directory / "other", f"{leader.name}={leader.peer_url}"
+        leader.start()
+        connection.request("POST", "/v3/kv/put", b'{"key":"YQ=="}')
+        member.process.send_signal(signal.SIGCONT)
+        assert connection.getresponse().status == 503
 
 
 def test_entries_that_come_faster_than_the_purges_do_not_fill_the_disk(trouble):

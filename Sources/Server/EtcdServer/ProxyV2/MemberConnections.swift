@@ -18,6 +18,8 @@ final class MemberConnections: @unchecked Sendable {
     private static let handshakeTimeout = TimeAmount.seconds(10)
 
     let loop: any EventLoop
+    /// A new connection to the URL is used only when this has fulfilled the promise.
+    var admit: @Sendable (String, EventLoopPromise<Void>) -> Void = { $1.succeed() }
     fileprivate let settings: ProxyV2Settings
     private var dialer: Dialer
     private var idle: [ServiceURL: [MemberConnection]] = [:]
@@ -38,6 +40,11 @@ final class MemberConnections: @unchecked Sendable {
                 let connection = MemberConnection(channel, url, self)
                 try channel.pipeline.syncOperations.addHandler(connection)
                 return connection
+            }.flatMap { [self] (connection: MemberConnection) in
+                let admitted = loop.makePromise(of: Void.self)
+                admitted.futureResult.whenFailure { _ in connection.close() }
+                admit(text, admitted)
+                return admitted.futureResult.map { connection }
             }
         }
     }

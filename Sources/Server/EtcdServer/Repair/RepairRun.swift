@@ -39,8 +39,6 @@ struct RepairRun {
         let message = Mutex<Message?>(nil)
         /// Why the member waits for a person, if it does.
         let relation = Mutex<Lineage.Relation?>(nil)
-        /// ``StoreRepair/provenLeader``.
-        let leader = Mutex<[String]?>(nil)
         /// For ``StoreRepair/noteCaller(at:)``.
         let caller = Mutex<[String]>([])
     }
@@ -104,8 +102,7 @@ struct RepairRun {
         // A member whose file is whole may be the one that is right.
         let relay =
             repair.directory.damage.kind == .corrupt
-            ? JSONRelay(
-                configuration, on: group.next(), logger: logger, leader: { arrival.leader.withLock { $0 } })
+            ? JSONRelay(configuration, on: group.next(), logger: logger)
             : nil
         let cluster = repair.directory.clusterID
         let following = Task { await relay?.follow(cluster: cluster, through: peers) }
@@ -113,10 +110,11 @@ struct RepairRun {
         do {
             for socket in peerSockets { try await peers.accept(from: socket.take(), tls: tls.forPeers(socket.url)) }
             try await listeners.serveProbes(probes, probeHandlers(repair.directory, arrival), tls, relay: relay)
-            result = .success(await ask(&repair, through: peers, arrival, until: isStopped))
+            result = .success(await ask(&repair, through: peers, arrival, relay, until: isStopped))
         } catch {
             result = .failure(error)
         }
+        relay?.take(leader: nil, waiting: 0)
         following.cancel()
         await peers.stop()
         await following.value
@@ -151,7 +149,8 @@ struct RepairRun {
     }
 
     private func ask(
-        _ repair: inout StoreRepair, through peers: PeerTransport, _ arrival: Arrival, until isStopped: () -> Bool
+        _ repair: inout StoreRepair, through peers: PeerTransport, _ arrival: Arrival, _ relay: JSONRelay?,
+        until isStopped: () -> Bool
     ) async -> Fetched {
         var reminders: [String: Int64] = [:]
         while true {
@@ -168,13 +167,14 @@ struct RepairRun {
             }
             // This transport has measured no round trips. A request takes up to four, each shorter than the election timeout.
             let timeout = StoreRepair.timeout + 4 * Int64(configuration.electionMilliseconds)
+            let waiting = relay?.waitingCount ?? 0
             let offer: StoreOffer? = await RepairProtocol.ask(
                 step.request, at: RepairProtocol.storePath, of: step.urls, cluster: repair.directory.clusterID,
                 through: peers, timeout: .milliseconds(timeout))
             let obstacle = repair.take(offer)
             let relation = repair.undecided
             arrival.relation.withLock { $0 = relation }
-            arrival.leader.withLock { [proven = repair.provenLeader] in $0 = proven }
+            relay?.take(leader: repair.provenLeader, waiting: waiting)
             metrics.isUndecided.store(relation != nil, ordering: .relaxed)
             guard let obstacle else { continue }
             let (reason, advice) = obstacle.explanation
