@@ -1,3 +1,4 @@
+import Dispatch
 import EtcdBackend
 import EtcdInvariants
 import EtcdMembership
@@ -466,7 +467,8 @@ final class TransportCore: @unchecked Sendable {
         (listeners, peers, remotes, requests) = ([], [:], [:], [:])
         return EventLoopFuture.andAllComplete(endings, on: loop).flatMap { [self] in
             let promise = loop.makePromise(of: Void.self)
-            diskThreads.shutdownGracefully { [partialDatabase] _ in
+            // The jobs that still wait run on this queue. It is serial, so they have removed their files before the end.
+            diskThreads.shutdownGracefully(queue: DispatchQueue(label: "etcd-peers-stop")) { [partialDatabase] _ in
                 partialDatabase.use { $0.discard() }
                 promise.succeed()
             }

@@ -227,6 +227,22 @@ private func snapshotMessage(from: UInt64 = 1, to: UInt64 = 2, index: UInt64 = 7
         try POSIXDisk().remove(node.directory)
     }
 
+    @Test("Once the transport has stopped, no file is left of the snapshots that were arriving")
+    func stoppedWhileReceiving() async throws {
+        let node = try await Node(2)
+        let head =
+            "POST /raft/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\nX-Etcd-Cluster-ID: c1\r\n"
+            + "X-Server-From: 1\r\nX-Server-Version: 3.4.23\r\nX-Min-Cluster-Version: 3.0.0\r\n\r\n"
+        // Many more than there are disk threads, so that removals still wait when those end.
+        let clients = try (0..<32).map { _ in try RawClient(port: node.port) }
+        defer { for client in clients { client.close() } }
+        for client in clients { client.write(Array(head.utf8) + SnapshotBody.preamble(snapshotMessage()) + [1, 2, 3]) }
+        try await node.log.wait("each has a file") { _ in (try? POSIXDisk().list(node.directory))?.count == 32 }
+        await node.transport.stop()
+        #expect(try POSIXDisk().list(node.directory) == [])
+        try await node.stop()
+    }
+
     @Test("What is no snapshot is refused before its database is read")
     func noSnapshot() async throws {
         let node = try await Node(2)
