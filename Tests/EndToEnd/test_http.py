@@ -104,3 +104,18 @@ def test_variables_hold_no_secrets(member_with, flags):
     assert status == 200
     assert "--discovery-password" in " ".join(json.loads(body)["cmdline"])
     assert "hush" not in body
+
+
+@pytest.mark.ours_only
+def test_a_stop_ends_json_streams_with_an_error(member):
+    watches = [
+        subprocess.Popen(
+            ["curl", "--silent", "--no-buffer", "--noproxy", "*", "--max-time", "60", protocol,
+             f"http://{member.endpoint}/v3/watch", "-d", '{"create_request":{"key":"YQ=="}}'], stdout=subprocess.PIPE)
+        for protocol in ("--http1.0", "--http1.1", "--http2-prior-knowledge")]
+    for watch in watches:
+        assert json.loads(watch.stdout.readline())["result"]["created"]
+    member.stop()
+    for watch in watches:
+        error = json.loads(watch.communicate()[0])["error"]
+        assert (error["grpc_code"], error["message"], watch.returncode) == (14, "error reading from server: EOF", 0)

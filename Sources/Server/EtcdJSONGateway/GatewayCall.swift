@@ -187,6 +187,12 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         call?.cancel(.connectionClosed)
     }
 
+    /// etcd's gateway is a gRPC client of its member, and passes on the error with which that connection ends.
+    func shutdownTimedOut() {
+        call?.cancel(.connectionClosed)
+        end(Status(.unavailable, "error reading from server: EOF"))
+    }
+
     // MARK: The response
 
     var pendingBytes: Int { http.pendingBytes }

@@ -125,6 +125,8 @@ final class HTTP1Exchange: HTTPExchange {
 
     func drained() { handler?.writable() }
 
+    func shutdownTimedOut() { handler?.shutdownTimedOut() }
+
     func connectionClosed() {
         connection = nil
         let handler = handler

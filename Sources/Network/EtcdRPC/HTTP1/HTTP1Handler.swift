@@ -152,6 +152,8 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         endWithInput()
     }
 
+    func shutdownTimedOut() { exchange?.shutdownTimedOut() }
+
     /// Closes a connection that takes no further request, once its client has the response.
     private func endWithInput() {
         guard isInputClosed || isDraining, let context else { return }

@@ -154,6 +154,13 @@ public protocol HTTPStreamHandler: AnyObject {
     func writable()
     /// The client went away before the response was complete. Nothing is called afterwards.
     func cancelled()
+    /// A shutdown waits no longer, and is about to close the connection. A response that is ended now may still arrive.
+    func shutdownTimedOut()
+}
+
+extension HTTPStreamHandler {
+    /// Leaves the response incomplete.
+    public func shutdownTimedOut() {}
 }
 
 /// How one request and its response travel over a connection. Confined to the connection's event loop.

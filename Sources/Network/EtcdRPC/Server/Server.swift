@@ -334,8 +334,14 @@ public final class Server: Sendable {
         }
         for session in sessions { session.loop.eventLoop.execute { session.drain() } }
         let timer = loop.scheduleTask(in: limit) { [state] in
-            let left = state.withLockedValue { Array($0.connections.values) }
-            for channel in left { channel.close(promise: nil) }
+            let left = state.withLockedValue { state in state.connections.map { ($0.value, state.sessions[$0.key]) } }
+            for (channel, session) in left {
+                channel.eventLoop.execute {
+                    session?.shutdownTimedOut()
+                    try? channel.pipeline.syncOperations.handler(type: HTTP1Handler.self).shutdownTimedOut()
+                    channel.close(promise: nil)
+                }
+            }
         }
         try await promise.futureResult.get()
         timer.cancel()

@@ -278,6 +278,11 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         setDirty()
     }
 
+    func shutdownTimedOut() {
+        for case let stream as ServerStream in sessionIfOpen?.streams ?? [] { stream.httpHandler?.shutdownTimedOut() }
+        flushIfDirty()
+    }
+
     override func receivedPingAcknowledgement(_ payload: UInt64) {
         super.receivedPingAcknowledgement(payload)
         guard payload == Self.drainPayload, isDraining, !hasSentFinalGoAway, let session = sessionIfOpen else { return }
