@@ -141,6 +141,8 @@ def test_a_member_that_waits_within_an_entry_does_all_that_needs_no_store(cold):
             assert other.get("meanwhile") == "1"
         finally:
             disk.slow_down(0, 0)
+    # Before the next test slows down what is left of the entry's reads.
+    wait_until(lambda: member.ask("Maintenance.Status").header.revision > before, "the entry to be applied")
 
 
 @pytest.mark.parametrize("reader", ["get", "list", "watcher"])
