@@ -124,16 +124,22 @@ import EtcdInvariants
         }
     }
 
-    @inlinable mutating func rawVarint() throws(WireError) -> UInt64 {
+    @inlinable @inline(__always) mutating func rawVarint() throws(WireError) -> UInt64 {
+        guard position < base.count, case let byte = base[position], byte < 0x80 else { return try longVarint() }
+        position &+= 1
+        return UInt64(byte)
+    }
+
+    @inlinable mutating func longVarint() throws(WireError) -> UInt64 {
         let start = offset
         var value: UInt64 = 0
         var shift: UInt64 = 0
         while offset < base.count {
             let byte = base[offset]
-            position += 1
-            value |= UInt64(byte & 0x7f) << shift
+            position &+= 1
+            value |= UInt64(byte & 0x7f) &<< shift
             if byte < 0x80 { return value }
-            shift += 7
+            shift &+= 7
             if shift > 63 { throw WireError(.overlongVarint, offset: start) }
         }
         throw WireError(.truncated, offset: start)

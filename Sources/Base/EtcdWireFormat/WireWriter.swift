@@ -80,8 +80,9 @@
 /// The sizes of encoded fields, for writing a length before its bytes.
 @frozen public enum WireSize {
     /// The bytes that a bare varint takes, 1 to 10.
-    @inlinable public static func rawVarint(_ value: UInt64) -> Int {
-        (max(1, 64 - value.leadingZeroBitCount) + 6) / 7
+    @inlinable @inline(__always) public static func rawVarint(_ value: UInt64) -> Int {
+        // Up to 64 bits, 9/64 is as good as a division by seven.
+        (640 &- 9 &* (value | 1).leadingZeroBitCount) &>> 6
     }
 
     /// The bytes of a varint field, zero when it is left out.
@@ -95,7 +96,7 @@
     }
 
     /// The bytes of a `bytes` or message field of `length`, also when it is empty.
-    @inlinable public static func alwaysBytes(_ field: Int, _ length: Int) -> Int {
+    @inlinable @inline(__always) public static func alwaysBytes(_ field: Int, _ length: Int) -> Int {
         rawVarint(UInt64(field) << 3) + rawVarint(UInt64(length)) + length
     }
 

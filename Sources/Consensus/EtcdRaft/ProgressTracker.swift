@@ -3,7 +3,8 @@ import EtcdInvariants
 /// What a leader or candidate knows about the members: the configuration, their progress and their votes.
 struct ProgressTracker {
     private(set) var configuration = MembershipConfiguration()
-    private(set) var progress: [UInt64: Progress] = [:]
+    /// In the order of ``ids``. So few are found sooner by a search than by a hash.
+    private var members: [Progress] = []
     /// The members in ascending order, the order in which they are visited.
     private(set) var ids: [UInt64] = []
     private var votes: [UInt64: Bool] = [:]
@@ -20,21 +21,23 @@ struct ProgressTracker {
         Inflights(capacity: maximumInflightMessages, maximumBytes: maximumInflightBytes)
     }
 
-    subscript(id: UInt64) -> Progress? { progress[id] }
+    subscript(id: UInt64) -> Progress? { ids.firstIndex(of: id).map { members[$0] } }
+
+    var progress: [UInt64: Progress] { Dictionary(uniqueKeysWithValues: zip(ids, members)) }
 
     /// Changes the progress of `id`, which must be a member.
     mutating func update<Result>(_ id: UInt64, _ change: (inout Progress) -> Result) -> Result {
-        guard let position = progress.index(forKey: id) else {
+        guard let position = ids.firstIndex(of: id) else {
             invariantFailure("no progress of member \(id) to change")
         }
-        return change(&progress.values[position])
+        return change(&members[position])
     }
 
     /// Starts over with `configuration` and `progress`, which belong together.
     mutating func replace(configuration: MembershipConfiguration, progress: [UInt64: Progress]) {
         self.configuration = configuration
-        self.progress = progress
         ids = progress.keys.sorted()
+        members = ids.compactMap { progress[$0] }
     }
 
     /// Forgets what was known about the members' logs; they are probed from `next`.
@@ -49,11 +52,11 @@ struct ProgressTracker {
     }
 
     /// The highest index that a quorum has.
-    var committed: UInt64 { configuration.voters.committedIndex { progress[$0]?.match ?? 0 } }
+    var committed: UInt64 { configuration.voters.committedIndex { self[$0]?.match ?? 0 } }
 
     /// Whether a quorum has been heard from since the last check.
     var quorumIsActive: Bool {
-        configuration.voters.voteResult { progress[$0]?.recentlyActive ?? false } == .won
+        configuration.voters.voteResult { self[$0]?.recentlyActive ?? false } == .won
     }
 
     /// Marks all members except `own` as not heard from.
@@ -72,7 +75,7 @@ struct ProgressTracker {
     func tallyVotes() -> (granted: Int, rejected: Int, result: VoteResult) {
         var granted = 0
         var rejected = 0
-        for id in ids where progress[id]?.isLearner == false {
+        for id in ids where self[id]?.isLearner == false {
             switch votes[id] {
             case true?: granted += 1
             case false?: rejected += 1

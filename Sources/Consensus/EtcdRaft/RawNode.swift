@@ -85,7 +85,9 @@ public final class RawNode {
         if damage != nil { return }
         let isFromThread = LocalThread.isLocal(message.from)
         if message.type.isLocal && !isFromThread { throw .localMessage }
-        if message.type.isResponse && !isFromThread && replica.tracker[message.from] == nil { throw .unknownPeer }
+        if message.type.isResponse && !isFromThread && !replica.tracker.ids.contains(message.from) {
+            throw .unknownPeer
+        }
         try replica.step(message)
     }
 
@@ -179,7 +181,8 @@ extension RawNode {
             softState: softState == previousSoftState ? nil : softState,
             hardState: hardState == previousHardState || hardState.isEmpty ? nil : hardState,
             readStates: replica.readStates, entries: entries, snapshot: replica.log.unstable.nextSnapshot,
-            committedEntries: replica.log.nextCommitted(allowUnstable: !asynchronous), messages: replica.messages,
+            committedEntries: replica.log.nextCommitted(allowUnstable: !asynchronous),
+            messages: exchange(&replica.messages, with: []),
             mustSync: !entries.isEmpty || hardState.vote != previousHardState.vote
                 || hardState.term != previousHardState.term)
         if asynchronous {
@@ -207,7 +210,6 @@ extension RawNode {
         if let softState = ready.softState { previousSoftState = softState }
         if let hardState = ready.hardState { previousHardState = hardState }
         replica.readStates = []
-        replica.messages = []
         replica.messagesAfterAppend = []
         replica.log.acceptUnstable()
         if let last = ready.committedEntries.last {

@@ -34,4 +34,7 @@ public struct Ready {
     public var messages: [Message]
     /// Whether what is stored must be on disk before the messages are sent.
     public var mustSync: Bool
+
+    /// A comparison with nil would copy it.
+    var hasSnapshot: Bool { if case .some = snapshot { true } else { false } }
 }

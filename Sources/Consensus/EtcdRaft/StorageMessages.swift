@@ -3,7 +3,7 @@ import EtcdRaftMessages
 /// The messages by which a member requests work from its own storage and learns that it is done.
 extension Replica {
     func addStorageMessages(to ready: inout Ready) {
-        if !ready.entries.isEmpty || ready.hardState != nil || ready.snapshot != nil || !messagesAfterAppend.isEmpty {
+        if !ready.entries.isEmpty || ready.hardState != nil || ready.hasSnapshot || !messagesAfterAppend.isEmpty {
             var message = Message(
                 type: .storageAppend, to: LocalThread.append, from: id, entries: ready.entries,
                 snapshot: ready.snapshot, responses: messagesAfterAppend)
@@ -24,7 +24,7 @@ extension Replica {
     }
 
     /// Whether this member needs a response once the data in `ready` is stored.
-    func needsAppendResponse(_ ready: Ready) -> Bool { log.hasUnstableEntries || ready.snapshot != nil }
+    func needsAppendResponse(_ ready: Ready) -> Bool { log.hasUnstableEntries || ready.hasSnapshot }
 
     /// The append thread's response when it is done.
     ///

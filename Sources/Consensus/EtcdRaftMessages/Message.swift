@@ -48,6 +48,8 @@ public struct Message: Equatable, Sendable {
         get { if case .some(let snapshot) = rare { snapshot } else { nil } }
         set { rare = newValue.map(Rare.some) ?? .none }
     }
+    /// Cheaper than a look at ``snapshot``, which copies it.
+    package var hasSnapshot: Bool { if case .some = rare { true } else { false } }
     private var rare = Rare.none
     public var reject: Bool
     /// How far the rejecting member's log may agree with the sender's.
@@ -81,7 +83,7 @@ public struct Message: Equatable, Sendable {
         self.rejectHint = rejectHint
         self.context = context
         self.responses = responses
-        self.snapshot = snapshot
+        if let snapshot { rare = .some(snapshot) }
     }
 }
 
@@ -91,7 +93,7 @@ extension Message: RaftMessageCoding {
     private static let deepestResponse = 1
 
     /// Members of etcd 3.4 expect a snapshot in every message, so an empty one is written when there is none.
-    private static let noSnapshot = Snapshot().encoded()
+    package static let noSnapshot = Snapshot().encoded()
 
     /// The maximum number of entries in one message. Members send 512 KiB of entries at a time, and the smallest entry
     /// takes six bytes. A message of nothing but empty entries would need twenty times its length in memory.
@@ -124,8 +126,12 @@ extension Message: RaftMessageCoding {
             case 8: commit = try reader.varint(tag)
             case 9:
                 let field = try reader.bytes(tag)
-                let value = field.elementsEqual(Self.noSnapshot) ? nil : try Snapshot(decoding: field)
-                snapshot = value == Snapshot() ? nil : value
+                rare = .none
+                if !field.elementsEqual(Self.noSnapshot), case let value = try Snapshot(decoding: field),
+                    value != Snapshot()
+                {
+                    snapshot = value
+                }
             case 10: reject = try reader.bool(tag)
             case 11: rejectHint = try reader.varint(tag)
             case 12: context = try reader.byteArray(tag)
@@ -141,11 +147,9 @@ extension Message: RaftMessageCoding {
     }
 
     private var fieldsSize: Int {
-        var size = 9
-        for value in [type.rawValue, to, from, term, logTerm, index, commit, rejectHint] {
-            size += WireSize.rawVarint(value)
-        }
-        return size + 1
+        let size = WireSize.rawVarint
+        let route = size(type.rawValue) + size(to) + size(from) + size(term)
+        return 10 + route + size(logTerm) + size(index) + size(commit) + size(rejectHint)
     }
 
     public var encodedSize: Int {

@@ -11,8 +11,10 @@ struct CommittedEntries {
     /// Of the entries' data.
     private(set) var bytes = 0
 
+    var isEmpty: Bool { firstOrder == orders.count }
+
     /// The entry to be applied next.
-    var first: Entry? { firstOrder < orders.count ? orders[firstOrder].entries[position] : nil }
+    var first: Entry? { isEmpty ? nil : orders[firstOrder].entries[position] }
 
     mutating func add(_ order: Message) {
         if !order.entries.isEmpty { orders.append(order) }

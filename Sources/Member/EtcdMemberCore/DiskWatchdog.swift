@@ -24,7 +24,7 @@ struct DiskWatchdog {
         mutating func needsSync(_ order: Message) -> Bool {
             let state = order.term == 0 ? last : HardState(term: order.term, vote: order.vote)
             defer { last = state }
-            return state != last || !order.entries.isEmpty || order.snapshot != nil
+            return state != last || !order.entries.isEmpty || order.hasSnapshot
         }
     }
 

@@ -11,12 +11,12 @@ import EtcdRepair
 extension MemberCore {
     func applyCommitted(now: Int64, _ budget: inout Int) {
         keepPace(now: now)
-        guard budget > 0, committed.first != nil, applier.obstacle == nil else { return }
+        guard budget > 0, !committed.isEmpty, applier.obstacle == nil else { return }
         applier.beginObserving()
         // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
         if reads.hasReady(applied: appliedIndex) { applier.mayWaitForDisk = false }
         while budget > 0, !waitsForCompaction, let entry = committed.first,
-            apply(misreading?(entry) ?? entry, now: now, &budget)
+            apply(misreading?(entry) ?? entry, logged: entry, now: now, &budget)
         {
             applier.mayWaitForDisk = false
             applyAllowance?.bytes -= entry.data.count
@@ -28,23 +28,24 @@ extension MemberCore {
             let responses = committed.removeFirst()
             if !responses.isEmpty { route(responses) }
         }
-        if committed.first != nil, isBraked { brake.noteWaiting(through: committedIndex) }
+        if !committed.isEmpty, isBraked { brake.noteWaiting(through: committedIndex) }
         dropUnneededEntries()
         keepLogFromJoiners()
     }
 
     /// Returns whether the whole entry is applied.
-    private func apply(_ entry: Entry, now: Int64, _ budget: inout Int) -> Bool {
+    private func apply(_ entry: Entry, logged: Entry, now: Int64, _ budget: inout Int) -> Bool {
         invariant(entry.index == appliedIndex + 1, "Raft handed out an entry out of order")
         guard mayUseStore || entry.type == .normal else { return false }
-        let isNew = entry.index > applier.backend.consistentIndex
+        let applier = applier
+        let backend = applier.backend
+        let isNew = entry.index > backend.consistentIndex
         switch entry.type {
         case .normal:
             let version = clusterVersion
-            let applier = applier
-            let pending = applier.backend.pendingBytes
+            let pending = backend.pendingBytes
             let progress = usingStore { applier.apply(entry, now: now, budget: &budget) }
-            storedByEntry += applier.backend.pendingBytes - pending
+            storedByEntry += backend.pendingBytes - pending
             // The file is slow, and the clients of what is applied have waited long enough.
             if wasStoodIn { budget = 0 }
             guard case .applied(let outcome) = progress else { return false }
@@ -68,9 +69,9 @@ extension MemberCore {
             if isNew { applier.save(confState) }
             applier.beginObserving()
         }
-        history.applied(committed.first ?? entry, records: recordsDigest.value(of: applier))
+        history.applied(logged, records: recordsDigest.value(of: applier))
         // As Raft committed it, so that a restore notices if it was applied otherwise.
-        backupJournal?.record(committed.first ?? entry, isNew: isNew, of: self, now: now)
+        backupJournal?.record(logged, isNew: isNew, of: self, now: now)
         appliedIndex = entry.index
         bytesSinceSnapshot += entry.data.count
         bytesSinceDrop += entry.data.count

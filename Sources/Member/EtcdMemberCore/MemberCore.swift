@@ -14,7 +14,7 @@ import EtcdRepair
 /// One member: Raft, the state machine behind it, and what ties them together.
 ///
 /// Synchronous and owned by one thread. The owner passes in proposals, reads, messages, ticks and reports of finished
-/// writes, calls ``process(now:)``, and carries out what that returns. Nothing here waits, so a whole cluster of cores
+/// writes, calls ``process(now:)``, and carries out its output. Nothing here waits, so a whole cluster of cores
 /// can run in one thread.
 package final class MemberCore {
     /// A request that waits for a leader.
@@ -336,7 +336,7 @@ package final class MemberCore {
     /// Whether the last call of ``process(now:)`` left work. Then call it again, as soon as the owner has handled what
     /// has arrived since.
     package var hasMoreToApply: Bool {
-        committed.first != nil && applier.obstacle == nil && !waitsForCompaction || applier.lessor.isPlanning
+        !committed.isEmpty && applier.obstacle == nil && !waitsForCompaction || applier.lessor.isPlanning
             || hasSnapshotsToHandOut
     }
 
@@ -350,9 +350,10 @@ package final class MemberCore {
     /// everything.
     package static let usualWorkPerTurn = 20_000
 
-    /// Does everything that is due, and returns what the owner has to do. ``hasMoreToApply`` says whether entries are
+    /// Does everything that is due, and leaves in ``output`` what the owner has to do. ``hasMoreToApply`` says whether entries are
     /// left.
-    package func process(now: Int64) -> Output {
+    func process(now: Int64) {
+        let applier = applier
         releaseHeld(now: now)
         superviseDisk()
         applier.keepsCompactedViews = true
@@ -379,7 +380,7 @@ package final class MemberCore {
             output.forWatchers.append(.compacted(at: revision, before: view))
         }
         publishView()
-        output.readyReads += reads.takeReady(applied: appliedIndex)
+        if reads.hasReady(applied: appliedIndex) { output.readyReads += reads.takeReady(applied: appliedIndex) }
         for token in reads.takeExpired(now: now) { output.failedReads.append((token, .timeout)) }
         for token in reads.takeUnapplied(now: now, applied: appliedIndex, timeout: settings.requestTimeout) {
             output.failedReads.append((token, .timeoutWaitAppliedIndex))
@@ -390,10 +391,6 @@ package final class MemberCore {
         prepareSnapshots(now: now)
         backupJournal?.noteTurn(of: self, now: now)
         replyBytes = 0
-        // Moved out, not copied: it has many parts.
-        var result = Output()
-        swap(&result, &output)
-        return result
     }
 
     /// Raft's part of ``process(now:)``, which does not touch the state machine. The rest of the output stays for that.
@@ -492,8 +489,7 @@ package final class MemberCore {
                 // A vote request waits until the new term is on disk. Otherwise this member could be elected, crash,
                 // forget that it led, and be elected in the same term again, with other entries in place of those that
                 // it had sent.
-                order.responses += votes
-                votes = []
+                if !votes.isEmpty { order.responses += exchange(&votes, with: []) }
                 output.appends.append(order)
             case LocalThread.apply: committed.add(message)
             default:

@@ -34,6 +34,7 @@ final class Peer {
     }
 
     func start() {
+        (appends.peer, messages.peer) = (self, self)
         for reader in readers { reader.dial() }
     }
 

@@ -300,6 +300,8 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         if let port = channel?.remoteAddress?.port { headers.add(name: PeerHeader.remotePort, value: String(port)) }
         write(.head(HTTPResponseHead(version: .http1_1, status: .ok, headers: headers)))
         channel?.flush()
+        // So that it is writable only while nothing waits.
+        try? channel?.syncOptions?.setOption(.writeBufferWaterMark, value: .init(low: 1, high: 1))
         streamContext = try? channel?.pipeline.syncOperations.context(handlerType: HTTPResponseEncoder.self)
     }
 
@@ -308,20 +310,26 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         if case .streaming = state { state = .streaming(writer) }
     }
 
-    /// Writes a chunk of the stream, preceded by its length and followed by its terminator.
-    func stream(_ chunk: ByteBuffer) -> EventLoopFuture<Void> {
+    /// Writes a chunk of the stream, preceded by its length and followed by its terminator. Returns whether the network has taken
+    /// it at once, as it mostly does; a promise would cost more than the write.
+    func stream(_ chunk: ByteBuffer) -> Bool {
+        guard case .streaming = state, let streamContext, let channel else { return false }
+        streamContext.writeAndFlush(NIOAny(chunk), promise: nil)
+        return channel.isWritable && channel.isActive
+    }
+
+    /// Succeeds when the network has taken the chunks so far, and then `last`.
+    func drained(through last: ByteBuffer = ByteBuffer()) -> EventLoopFuture<Void> {
         guard case .streaming = state, let streamContext else {
             return core.loop.makeFailedFuture(TransportError.closed)
         }
-        let promise = core.loop.makePromise(of: Void.self)
-        streamContext.writeAndFlush(NIOAny(chunk), promise: promise)
-        return promise.futureResult
+        return streamContext.writeAndFlush(NIOAny(last))
     }
 
     /// Ends the stream once the network has taken what was written. Fails if that takes longer than the write timeout.
     func finishStream() -> EventLoopFuture<Void> {
         let timer = core.loop.scheduleTask(in: .milliseconds(core.settings.writeTimeout)) { _ = self.close() }
-        return stream(ByteBuffer(staticString: "0\r\n\r\n")).always { _ in
+        return drained(through: ByteBuffer(staticString: "0\r\n\r\n")).always { _ in
             timer.cancel()
             self.close()
         }

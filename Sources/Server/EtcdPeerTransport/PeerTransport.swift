@@ -131,20 +131,13 @@ package final class PeerTransport: Sendable {
             box.isLoopWoken = false
             return taken
         }
-        var onlyCommits = true
         for order in orders {
             switch order {
-            case .send(let messages):
-                core.send(messages)
-                onlyCommits = onlyCommits && messages.allSatisfy { $0.type == .append && $0.entries.isEmpty }
-            case .perform(let work):
-                work(core)
-                onlyCommits = false
+            case .send(let messages): core.send(messages)
+            case .perform(let work): work(core)
             }
         }
-        guard onlyCommits else { return core.flush() }
-        // The turn that commits also responds to clients. Those responses go first: one task makes them, and a second writes them.
-        core.loop.execute { [core] in core.loop.execute { core.flush() } }
+        core.flush()
     }
 
     /// Serves the peer protocol on the listening socket `descriptor`, which it closes in the end; over TLS when `tls` is
@@ -181,8 +174,9 @@ package final class PeerTransport: Sendable {
     /// Sends each message to the peer that it is for. What cannot be sent is dropped and reported as unreachable.
     package func send(_ messages: [Message]) {
         guard !messages.isEmpty else { return }
-        // Entries leave at once if they can, before the caller wakes the thread that writes them to this member's log.
-        if messages.contains(where: { !$0.entries.isEmpty }), core.loop.inEventLoop,
+        // They leave at once if they can, before the caller wakes the log's thread. A mere commit index waits for the end of the
+        // turn, whose responses to clients go first.
+        if core.loop.inEventLoop, messages.contains(where: { $0.type != .append || !$0.entries.isEmpty }),
             box.withLock({ $0.orders.isEmpty && !$0.isStopped })
         {
             core.send(messages)

@@ -14,6 +14,8 @@ final class StreamWriter: @unchecked Sendable {
 
     private let id: UInt64
     private let core: TransportCore
+    /// Set while that runs.
+    var peer: Peer?
     private var encoder: StreamEncoder
     private var connection: PeerServerConnection?
     /// A chunk of the response, whose length is filled in when it is written.
@@ -41,7 +43,6 @@ final class StreamWriter: @unchecked Sendable {
     }
 
     private var kind: StreamKind { encoder.kind }
-    private var peer: Peer? { core.peers[id] }
     /// Whether the peer has opened the stream.
     var isOpen: Bool { connection != nil }
 
@@ -118,7 +119,7 @@ final class StreamWriter: @unchecked Sendable {
             }
             write()
         }
-        guard kind == .messages, let pipeline = peer?.pipeline else { return }
+        guard kind == .messages, let pipeline = peer?.pipeline, !pipeline.outbox.isEmpty else { return }
         while isOpen, let message = pipeline.outbox.take(withEntries: waitingBytes == 0) {
             send(message)
             if batch.readableBytes >= Outbox.chunkSize { write() }
@@ -137,17 +138,20 @@ final class StreamWriter: @unchecked Sendable {
         waitingBytes += bytes
         writtenBytes += bytes
         batchedMessages = 0
-        let written = connection.stream(batch)
+        let isTaken = connection.stream(batch)
         // Not copied: the buffer is reused once the network has released it.
         batch.clear(minimumCapacity: min(bytes, Self.batchSize))
-        written.whenComplete { [self] result in
-            guard case .success = result, connection === self.connection else { return }
-            waitingMessages -= messages
-            waitingBytes -= bytes
-            peer?.sent(bytes)
-            if waitingBytes == 0 { hasWarned = false }
-            if !held.isEmpty || waitingBytes == 0 && kind == .messages { flush() }
-        }
+        if isTaken { return taken(messages, bytes: bytes, by: connection) }
+        connection.drained().whenSuccess { self.taken(messages, bytes: bytes, by: connection) }
+    }
+
+    private func taken(_ messages: Int, bytes: Int, by connection: PeerServerConnection) {
+        guard connection === self.connection else { return }
+        waitingMessages -= messages
+        waitingBytes -= bytes
+        peer?.sent(bytes)
+        if waitingBytes == 0 { hasWarned = false }
+        if !held.isEmpty || waitingBytes == 0 && kind == .messages { flush() }
     }
 
     private func finishChunk() {
@@ -218,6 +222,7 @@ final class StreamWriter: @unchecked Sendable {
     }
 
     func stop() {
+        peer = nil
         end("stopped")
     }
 

@@ -36,8 +36,7 @@ struct CommitDeferral {
     private var kept: Message?
 
     /// When the deferred order is due; the maximum time if there is none.
-    @inline(__always)
-    var deadline: Int64 { if case .some = kept { entriesAt + Self.maximumDelay } else { .max } }
+    private(set) var deadline = Int64.max
 
     /// The order to pass to the log for Raft's `order`; nil if it can wait.
     mutating func pass(_ order: consuming Message, now: Int64) -> Message? {
@@ -47,7 +46,7 @@ struct CommitDeferral {
             order.responses.removeAll { $0.type == .appendResponse }
             if isBusy, now < entriesAt + Self.maximumDelay {
                 order.responses = []
-                kept = order
+                (kept, deadline) = (order, entriesAt + Self.maximumDelay)
                 return nil
             }
         }
@@ -65,11 +64,14 @@ struct CommitDeferral {
     }
 
     /// The deferred order, which must go to the log now.
-    mutating func take() -> Message? { kept.take() }
+    mutating func take() -> Message? {
+        deadline = .max
+        return kept.take()
+    }
 
     /// Whether `order` has a commit index and otherwise repeats what earlier ones had.
     private func onlyCommits(_ order: Message) -> Bool {
-        guard order.entries.isEmpty, order.snapshot == nil, order.term != 0,
+        guard order.entries.isEmpty, !order.hasSnapshot, order.term != 0,
             HardState(term: order.term, vote: order.vote) == ordered
         else { return false }
         return order.responses.allSatisfy { response in

@@ -213,20 +213,17 @@ package final class MemberLoop {
         requests.admit(core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace, &pending.answers)
         requests.propose(to: core, now: now, stamp: stamp)
         core.measureRoom()
-        var output = core.process(now: now)
+        core.process(now: now)
+        swap(&applied, &core.output)
         if !hasBegun && pace.actsUnasked { begin() }
         // Before the store is used again: a stand-in must not overtake these.
-        order(messages: exchange(&output.messages, with: []), appends: output.appends)
+        order(messages: exchange(&applied.messages, with: []), appends: applied.appends)
         if core.applier.backend.pendingBytes <= pace.uncommittedBytes { core.digestedIndex = core.appliedIndex }
-        let snapshots = snapshots(for: output.snapshotsToSend)
-        var dispatch = takeOutgoing()
-        dispatch.snapshots = snapshots
-        if let refusal = output.refusal { end = end ?? core.endReason(for: refusal) }
-        dispatch.end = end
-        dispatch.recorded = snapshotsToRecord
-        snapshotsToRecord = []
-        swap(&applied, &output)
-        return dispatch
+        if !applied.snapshotsToSend.isEmpty { outgoing.snapshots = snapshots(for: applied.snapshotsToSend) }
+        if let refusal = applied.refusal { end = end ?? core.endReason(for: refusal) }
+        if let end { outgoing.end = end }
+        swap(&outgoing.recorded, &snapshotsToRecord)
+        return takeOutgoing()
     }
 
     func takeOutgoing() -> Dispatch { exchange(&outgoing, with: Dispatch()) }
@@ -248,8 +245,7 @@ package final class MemberLoop {
 
     /// The rest of the turn's orders, in the order in which they must be carried out.
     package func settle() -> Orders {
-        var output = MemberCore.Output()
-        swap(&output, &applied)
+        var output = exchange(&applied, with: MemberCore.Output())
         for (view, _) in output.compactedViews where !core.isOnlyMember {
             uncompacted.keep(view.hashes, until: now + core.settings.requestTimeout)
         }
@@ -285,11 +281,7 @@ package final class MemberLoop {
         return takePending()
     }
 
-    private func takePending() -> Orders {
-        var orders = Orders()
-        swap(&orders, &pending)
-        return orders
-    }
+    private func takePending() -> Orders { exchange(&pending, with: Orders()) }
 
     /// The commit to begin now, if one is due. Call it after ``settle()``.
     package func nextCommit() -> Commit? {
@@ -402,7 +394,7 @@ package final class MemberLoop {
     private var mayCompact: Bool { core.applier.store.compactionPending && !core.applier.store.compactionAwaitsCommit }
 
     package func compactionStepped(until end: Int64) {
-        timers.compactionStepped(from: now, to: end, isAwaited: core.committed.first != nil && core.waitsForCompaction)
+        timers.compactionStepped(from: now, to: end, isAwaited: !core.committed.isEmpty && core.waitsForCompaction)
     }
 
     // MARK: The end

@@ -23,7 +23,7 @@ struct FrameWriter {
         position += 8
     }
 
-    mutating func bytes(_ value: ArraySlice<UInt8>) {
+    mutating func bytes(_ value: [UInt8]) {
         invariant(memory.count - position >= value.count, "a frame is longer than its computed size")
         value.withUnsafeBytes { UnsafeMutableRawBufferPointer(rebasing: memory[position...]).copyMemory(from: $0) }
         position += value.count
@@ -41,17 +41,46 @@ struct FrameWriter {
     /// The entry's data goes straight from the log's array into the frame.
     mutating func entry(_ entry: Entry) {
         let end = position + entry.encodedSize
-        byte(1 << 3)
-        varint(entry.type.rawValue)
-        byte(2 << 3)
-        varint(entry.term)
-        byte(3 << 3)
-        varint(entry.index)
-        if !entry.data.isEmpty {
-            byte(4 << 3 | 2)
-            varint(UInt64(entry.data.count))
-            bytes(entry.data[...])
-        }
+        field(1, entry.type.rawValue)
+        field(2, entry.term)
+        field(3, entry.index)
+        if !entry.data.isEmpty { field(4, entry.data) }
         invariant(position == end, "an entry takes as many bytes as it says")
+    }
+
+    /// The bytes of `message.encoded()`, without an array in between.
+    mutating func message(_ message: Message) {
+        field(1, message.type.rawValue)
+        field(2, message.to)
+        field(3, message.from)
+        field(4, message.term)
+        field(5, message.logTerm)
+        field(6, message.index)
+        for next in message.entries {
+            delimiter(7, length: next.encodedSize)
+            entry(next)
+        }
+        field(8, message.commit)
+        field(9, message.snapshot?.encoded() ?? Message.noSnapshot)
+        field(10, message.reject ? 1 : 0)
+        field(11, message.rejectHint)
+        if !message.context.isEmpty { field(12, message.context) }
+        if message.vote != 0 { field(13, message.vote) }
+        for response in message.responses { field(14, response.encoded()) }
+    }
+
+    private mutating func field(_ number: UInt8, _ value: UInt64) {
+        byte(number << 3)
+        varint(value)
+    }
+
+    private mutating func field(_ number: UInt8, _ value: [UInt8]) {
+        delimiter(number, length: value.count)
+        bytes(value)
+    }
+
+    private mutating func delimiter(_ number: UInt8, length: Int) {
+        byte(number << 3 | 2)
+        varint(UInt64(length))
     }
 }

@@ -1,5 +1,5 @@
+import EtcdInvariants
 import EtcdRaftMessages
-import EtcdWireFormat
 
 extension Message {
     /// The message that shows on an idle stream that both ends are alive. It has no sender and no receiver, unlike any
@@ -64,20 +64,11 @@ package struct StreamEncoder: Sendable {
     }
 
     private static func whole(_ message: Message, into writer: inout FrameWriter) {
-        writer.bigEndian(UInt64(message.encodedSize))
-        // The entries go straight into the frame, at their place among the fields: after six numbers.
-        var others = message
-        others.entries = []
-        let bytes = others.encoded()
-        let numbers = [message.type.rawValue, message.to, message.from, message.term, message.logTerm, message.index]
-        let place = numbers.reduce(0) { $0 + 1 + WireSize.rawVarint($1) }
-        writer.bytes(bytes[..<place])
-        for entry in message.entries {
-            writer.byte(7 << 3 | 2)
-            writer.varint(UInt64(entry.encodedSize))
-            writer.entry(entry)
-        }
-        writer.bytes(bytes[place...])
+        let size = message.encodedSize
+        writer.bigEndian(UInt64(size))
+        let end = writer.position + size
+        writer.message(message)
+        invariant(writer.position == end, "a message takes as many bytes as it says")
     }
 
     /// `message` as a frame of its own.

@@ -87,6 +87,8 @@ final class MemberThread: @unchecked Sendable {
     private var isOpen = false
     /// Whether the member cannot continue.
     private var isLost = false
+    /// The loop's deadline after the last turn.
+    private var dueAt: Int64 = 0
     /// Taken from ``parts``, since every turn looks at it.
     private var storeV2: StoreV2Observation?
     private var misses = CacheMisses()
@@ -125,7 +127,7 @@ final class MemberThread: @unchecked Sendable {
 
     private func visit(with event: Event, isForRaft: Bool) {
         // What is due at once may be work for the store.
-        guard isOpen, !isForRaft || loop.deadline > 0 else {
+        guard isOpen, !isForRaft || dueAt > 0 else {
             mailbox.send(event)
             return mailbox.leave(dueAt: 0)
         }
@@ -136,14 +138,14 @@ final class MemberThread: @unchecked Sendable {
         _ = handle(event)
         turn(since: start, compacts: false)
         // Other visitors may have come meanwhile. Only one more turn, since this thread has work of its own.
-        if !isLost, loop.deadline > 0, case let events = mailbox.takeAll(if: \.isForAnyVisitor), !events.isEmpty {
+        if !isLost, dueAt > 0, case let events = mailbox.takeAll(if: \.isForAnyVisitor), !events.isEmpty {
             let start = wake()
             for event in events { _ = handle(event) }
             turn(since: start, compacts: false)
         }
         core.workPerTurn = MemberCore.usualWorkPerTurn
         core.mayUseStore = true
-        mailbox.leave(dueAt: isLost ? 0 : loop.deadline)
+        mailbox.leave(dueAt: isLost ? 0 : dueAt)
     }
 
     /// Begins a turn, and returns the time.
@@ -243,9 +245,9 @@ final class MemberThread: @unchecked Sendable {
         observation.noteKnownPeers(core.applier.cluster)
         var events: [Event] = []
         var goesOn = true
-        isOpen = true
+        (isOpen, dueAt) = (true, loop.deadline)
         while goesOn {
-            mailbox.receive(into: &events, until: loop.deadline)
+            mailbox.receive(into: &events, until: dueAt)
             if isLost { break }
             let start = wake()
             for event in events where !handle(event) { goesOn = false }
@@ -286,16 +288,18 @@ final class MemberThread: @unchecked Sendable {
     }
 
     private func turn(since start: Int64, compacts: Bool = true) {
-        running.releases.look(core, now: loop.now)
+        let loop = loop
+        let core = loop.core
         let dispatch = loop.advance()
         // Before any result of this turn becomes visible.
         running.status.readsAtOnce.store(dispatch.end == nil && core.readsAtOnce, ordering: .sequentiallyConsistent)
         carryOut(dispatch, leader: core.leader)
         if isLost { return }
-        carryOut(loop.settle(), turnStart: start)
+        settle(turnStart: start)
         if isLost { return }
         if let commit = loop.nextCommit() { running.backend.send(.commit(commit.job, commit.plan)) }
         if compacts { compactIfDue() }
+        dueAt = loop.deadline
     }
 
     /// What comes later in a turn may depend on what came before it: other machines and the log's disk work from here on.
@@ -308,8 +312,8 @@ final class MemberThread: @unchecked Sendable {
         for snapshot in dispatch.recorded { running.log.send(.record(snapshot)) }
     }
 
-    private func carryOut(_ result: consuming MemberLoop.Orders, turnStart: Int64) {
-        var orders = result
+    private func settle(turnStart: Int64) {
+        var orders = loop.settle()
         for note in orders.notes { log(note) }
         logMembership(orders.applied.membership)
         followMembership(orders.applied.membership)
@@ -358,28 +362,32 @@ final class MemberThread: @unchecked Sendable {
     }
 
     private func updateStatus(_ orders: MemberLoop.Orders) {
-        let status = running.status
+        let (status, loop) = (running.status, loop)
+        let (core, applier) = (loop.core, loop.core.applier)
         status.term.store(core.term, ordering: .relaxed)
         status.clusterVersion = core.clusterVersion
         status.appliedIndex.store(core.appliedIndex, ordering: .releasing)
         status.committedIndex.store(core.committedIndex, ordering: .relaxed)
         status.isLearner.store(
-            core.applier.cluster.members[status.memberID]?.isLearner ?? false, ordering: .relaxed)
+            applier.cluster.members[status.memberID]?.isLearner ?? false, ordering: .relaxed)
         status.pendingProposals.store(loop.waitingRequests, ordering: .relaxed)
         status.slowReadRounds.store(core.slowReadRounds, ordering: .relaxed)
         status.failedReadRounds.store(core.failedReadRounds, ordering: .relaxed)
-        status.isOutOfSpace.store(core.applier.isOutOfSpace, ordering: .relaxed)
-        status.isCorrupt.store(core.applier.isCorrupt, ordering: .relaxed)
+        status.isOutOfSpace.store(applier.isOutOfSpace, ordering: .relaxed)
+        status.isCorrupt.store(applier.isCorrupt, ordering: .relaxed)
         status.isDamaged.store(core.isDamaged, ordering: .relaxed)
         running.disputes.note(refusesClients: loop.refusesClients)
         if orders.expiredLeases > 0 { status.expiredLeases.add(UInt64(orders.expiredLeases), ordering: .relaxed) }
         if orders.timedOutRequests > 0 {
             status.failedProposals.add(UInt64(orders.timedOutRequests), ordering: .relaxed)
         }
-        if orders.hasTicked { running.metrics.autopilot.failureTolerance.set(core.failureTolerance) }
-        if orders.hasTicked { misses.note(reads: Self.diskReads, core, now: loop.now) }
-        if orders.hasTicked { core.backupJournal?.note(clocks: peerClocks, isOnlyVoter: core.isOnlyVoter) }
-        observation.note(orders.applied, core.applier)
+        if orders.hasTicked {
+            running.releases.look(core, now: loop.now)
+            running.metrics.autopilot.failureTolerance.set(core.failureTolerance)
+            misses.note(reads: Self.diskReads, core, now: loop.now)
+            core.backupJournal?.note(clocks: peerClocks, isOnlyVoter: core.isOnlyVoter)
+        }
+        observation.note(orders.applied, applier)
         conditionLog.note(orders, core, now: loop.now)
         if orders.hasTicked || orders.applied.leaderChanged {
             running.leaders.note(hasLeader: core.leader != 0, leaderEnded: orders.leaderEnded, now: loop.now)
