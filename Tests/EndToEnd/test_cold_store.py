@@ -112,6 +112,28 @@ def test_a_slow_read_of_the_store_causes_no_election(cold, call):
     assert [member.ask("Maintenance.Status").raftTerm for member in cluster.members] == [term] * 3
 
 
+def test_a_leader_that_waits_within_an_entry_renews_leases(cold):
+    cluster, disk = cold
+    leader, other, _ = cluster.members
+    disk.slow_down(0, 0)
+    cluster.move_leader(leader)
+    before = leader.put("settled").header.revision
+    slow_reads.uncache(leader.process.pid, leader.data_dir / "member/snap/db")
+    disk.slow_down(0.2, 0.2)
+    try:
+        compare = [{**prefix("other"), "target": "VALUE", "value": VALUE}]
+        other.ask("KV.Txn", compare=compare, success=[{"request_put": {"key": b"settled"}}])
+        wait_until(lambda: disk.reads > 5, "its reads")
+        for member in (leader, other):
+            with contextlib.closing(member.client.stream("Lease.LeaseKeepAlive")) as stream:
+                stream.send(ID=LEASE)
+                assert stream.next().TTL == 3600
+        assert leader.ask("Maintenance.Status").header.revision == before
+    finally:
+        disk.slow_down(0, 0)
+    wait_until(lambda: leader.ask("Maintenance.Status").header.revision > before, "the entry to be applied")
+
+
 def test_a_member_that_waits_within_an_entry_does_all_that_needs_no_store(cold):
     cluster, disk = cold
     member, other, _ = cluster.members

@@ -5,7 +5,8 @@ import Synchronization
 ///
 /// Every member holds the same leases, but only the lessor of the leader, the primary, has expiry times: on the others
 /// a lease lasts until its revoke arrives through the log. The lessor has no clock; each call that needs the time is
-/// given `now`, in milliseconds of a monotonic clock. It has one owner, beside which only the methods for a stand-in may run.
+/// given `now`, in milliseconds of a monotonic clock. It has one owner. While that applies an entry, a stand-in may renew leases and call
+/// the methods for any thread.
 ///
 /// Memory per lease is a fixed row, an entry in a dictionary and one in a heap; grant, renew and revoke take O(log n).
 /// No call looks at all leases except ``leases()``: a new primary plans the expiry of each of them in steps.
@@ -46,7 +47,7 @@ package final class Lessor {
     var rows: [Row] = []
     private var freeSlots: [Int32] = []
     var slots: [Int64: Int32] = [:]
-    /// Held while an entry changes `rows` or `slots`.
+    /// Held while an entry or a stand-in changes what the other may read, and while they read it.
     let changing = Mutex(())
     private var owners = KeyOwners()
     /// When each lease is to be revoked, or to be revoked again.
@@ -92,8 +93,9 @@ package final class Lessor {
     package func contains(_ id: Int64) -> Bool { slots[id] != nil }
 
     /// Whether this primary has seen the lease `id` end. Any other that it lacks may be one that a successor has granted.
+    /// Any thread.
     package func hasEnded(_ id: Int64) -> Bool {
-        !contains(id) && (ended.recent.contains(id) || ended.older.contains(id))
+        changing.withLock { _ in !contains(id) && (ended.recent.contains(id) || ended.older.contains(id)) }
     }
 
     /// Replaces all leases by the stored `records`, without keys and without expiry.
@@ -144,15 +146,15 @@ package final class Lessor {
         guard let slot = slots[id] else { return }
         let keys = changing.withLock { _ in
             (slots[id], rows[Int(slot)].id) = (nil, 0)
+            expiries.remove(slot: slot)
+            if isPrimary {
+                if ended.recent.count == Self.rememberedEnds { ended = ([], ended.recent) }
+                ended.recent.insert(id)
+            }
             return exchange(&rows[Int(slot)].keys, with: LeasedKeys())
-        }
-        if isPrimary {
-            if ended.recent.count == Self.rememberedEnds { ended = ([], ended.recent) }
-            ended.recent.insert(id)
         }
         toggleInDigest(id)
         for key in keys { forget(LeasedKey(bytes: key), of: id) }
-        expiries.remove(slot: slot)
         checkpoints.remove(slot: slot)
         freeSlots.append(slot)
         storage.delete(id: id)
@@ -161,7 +163,7 @@ package final class Lessor {
     /// The keys of a lease as they are now.
     package func keys(of id: Int64) throws(LeaseError) -> LeasedKeys {
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
-        return rows[Int(slot)].keys
+        return changing.withLock { _ in rows[Int(slot)].keys }
     }
 
     /// The keys of a lease, none if it does not exist. Another thread may ask this while the owner applies an entry.
@@ -207,7 +209,7 @@ package final class Lessor {
     /// The TTLs of a lease and, when `keys` asks for them, its keys.
     package func timeToLive(id: Int64, now: Int64, keys: Bool) throws(LeaseError) -> LeaseTimeToLive {
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
-        let row = rows[Int(slot)]
+        let row = changing.withLock { _ in rows[Int(slot)] }
         let remaining = isPrimary ? max(0, expiry(of: row) - now) / 1000 : row.ttl
         return LeaseTimeToLive(grantedTTL: row.ttl, remainingTTL: remaining, keys: keys ? row.keys.sorted() : [])
     }

@@ -69,9 +69,9 @@ extension Lessor {
     /// Applies a checkpoint from the log: records the remaining TTL (0 clears it), on disk too when it `persists`. An
     /// unknown lease is ignored, because it may have been revoked since.
     package func checkpoint(id: Int64, remainingTTL: Int64, persists: Bool = true, now: Int64) {
-        if remainingTTL > 0 { noteArrival(of: id) }
-        guard let slot = slots[id] else { return }
         changing.withLock { _ in
+            if remainingTTL > 0 { noteArrival(of: id) }
+            guard let slot = slots[id] else { return }
             rows[Int(slot)].remainingTTL = min(max(0, remainingTTL), Self.maximumTTL)
             if persists { store(slot) }
             guard isPrimary else { return }

@@ -26,10 +26,14 @@ extension Lessor {
     /// A lease that had expired at the renewal's `arrival` (by default `now`) is refused even when its revoke is not applied yet:
     /// clients may already have seen it end. ``expired(now:limit:)`` must not have been asked about a time after that arrival.
     package func renew(id: Int64, arrival: Int64? = nil, now: Int64) throws(LeaseError) -> LeaseRenewal {
+        try changing.withLock { _ throws(LeaseError) in try extend(id: id, arrival: arrival ?? now, now: now) }
+    }
+
+    private func extend(id: Int64, arrival: Int64, now: Int64) throws(LeaseError) -> LeaseRenewal {
         guard isPrimary else { throw .notPrimary }
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
         let row = rows[Int(slot)]
-        guard expiry(of: row) > arrival ?? now else { throw .leaseExpired(id) }
+        guard expiry(of: row) > arrival else { throw .leaseExpired(id) }
         setExpiry(slot, now.adding(seconds: row.ttl))
         var checkpointed = handedOut[id]?.leastTTL
         if row.remainingTTL > 0 { checkpointed = min(row.remainingTTL, checkpointed ?? .max) }

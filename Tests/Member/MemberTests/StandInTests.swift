@@ -170,6 +170,24 @@ import Testing
         #expect(file.body == nil && file.failure == nil)
     }
 
+    @Test func aLeaderRenewsTheLeasesThatItKnows() throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        let lessor = leader.core.applier.lessor
+        try lessor.grant(id: 7, ttl: 5, now: leader.now)
+        let file = SlowFile()
+        file.body = {
+            for _ in 0..<30 { try tick(trio, blocked: leader) }
+            let renewals = [7, 8].map { Renewal(lease: $0, caller: nil, reply: .client(origin: 0, ticket: 1)) }
+            #expect(leader.loop.standIn([.renewals(renewals)], at: leader.now).renewals.map(\.lease) == [7])
+            #expect(lessor.nextExpiry(now: 0) == leader.now + 5_000)
+        }
+        leader.core.storeUse = file
+        leader.put("a", "1")
+        try trio.settle()
+        #expect(file.body == nil && file.failure == nil)
+    }
+
     @Test func aResponseThatTheWaitingTurnHoldsLeavesWithTheStandIn() throws {
         let trio = try Trio(seed: 1)
         _ = try trio.elect()

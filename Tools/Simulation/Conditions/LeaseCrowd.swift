@@ -70,9 +70,12 @@ final class LeaseCrowd: SimulatedClient {
             if !isOver { renew(holder, at: isStopped ? 0 : time) }
             isOver = true
         }
+        let deadline = endOfLeadersRead
         progress.ask(.renewal, on: machine) { process, reply in
             process.renew(lease, reply: reply)
         } completion: { [self] reply in
+            world.recorder.check(
+                world.simulator.now < deadline ?? .max, "the renewal of \(lease) has waited for the leader's store")
             guard case .success(let bytes) = reply else { return next(at: sent + 100_000) }
             let ttl = (try? Etcdserverpb_LeaseKeepAliveResponse(serializedBytes: bytes))?.ttl ?? 0
             world.recorder.check(ttl > 0 || isOver, "lease \(lease) has expired, though it was renewed in time")
@@ -84,6 +87,15 @@ final class LeaseCrowd: SimulatedClient {
         }
         // A holder does not wait for a member whose disk has stopped.
         world.simulator.at(sent + interval) { [self] in if !progress.serves(machine) { next(at: 0) } }
+    }
+
+    /// When the leader's store goes on, if a renewal has the time to finish before that and no reason to wait for it.
+    private var endOfLeadersRead: Int64? {
+        let (leader, bound) = (progress.leader, progress.bounds.renewal(progress.backlog(since: progress.mark)))
+        guard leader.store.blocksUntil > world.simulator.now + bound, progress.stall == nil,
+            world.observer.model.leases.keys.allSatisfy(leader.core.applier.lessor.isKnown)
+        else { return nil }
+        return leader.store.blocksUntil - 1
     }
 
     private func abandon(_ holder: Int) {

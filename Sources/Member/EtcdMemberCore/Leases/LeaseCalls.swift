@@ -32,8 +32,6 @@ struct LeaseCalls {
     }
 
     private var forwarding: LeaseForwarding<Client>
-    /// What a leader's stand-in has taken, until the turn ends or the member no longer leads.
-    private var kept: [Renewal] = []
 
     init(_ settings: MemberCore.Settings) {
         forwarding = LeaseForwarding(
@@ -91,23 +89,6 @@ struct LeaseCalls {
         if context.isStopping { end(&context) }
     }
 
-    /// The leader would end these leases while this member waits for its file. If it leads itself, it keeps the renewals.
-    mutating func forwardAsStandIn(_ renewals: [Renewal], _ context: inout LoopContext) {
-        kept += renewals
-        guard !context.core.isLeader, !kept.isEmpty else { return }
-        var permissions = LeasePermissions(context)
-        let permitted = context.due(takeKept(), in: .renewals) { .renew([$0]) }.filter { renewal in
-            guard case .client(let origin, let ticket) = renewal.reply, let refusal = permissions.refusal(of: renewal)
-            else { return true }
-            context.renewals.append(
-                RenewalAnswer(origin: origin, ticket: ticket, lease: renewal.lease, outcome: .refused(refusal)))
-            return false
-        }
-        take(.forward(permitted), &context)
-    }
-
-    mutating func takeKept() -> [Renewal] { exchange(&kept, with: []) }
-
     /// Once in a turn, so that its questions leave together.
     mutating func send(_ context: inout LoopContext) {
         guard !forwarding.isEmpty else { return }
@@ -134,7 +115,6 @@ struct LeaseCalls {
 
     /// The member stops.
     mutating func end(_ context: inout LoopContext) {
-        if !kept.isEmpty { take(.forward(takeKept()), &context) }
         let replies = forwarding.end()
         deliver(replies, &context)
     }

@@ -5,11 +5,9 @@ import EtcdAuth
 /// The permissions that depend on the keys of leases, which only the lessor knows.
 struct LeasePermissions {
     private let core: MemberCore
-    private var isStandingIn = false
+    private let isStandingIn: Bool
     /// Equal renewals follow each other in a batch of ``LeaseWalks``.
     private var lastRenewal: (lease: Int64, caller: Caller, refusal: EtcdError?)?
-
-    init(_ core: MemberCore) { self.core = core }
 
     init(_ context: borrowing LoopContext) {
         core = context.core

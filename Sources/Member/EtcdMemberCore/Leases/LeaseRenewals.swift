@@ -177,12 +177,12 @@ struct LeaseRenewals {
         }
         guard !renewals.isEmpty else { return }
         let (core, now, arrival) = (context.core, context.now, clock.heard)
-        // A stand-in cannot ask the lessor, so all wait for the next turn or the next leader.
-        let (lessor, isConfirmed) = (core.applier.lessor, !context.isStandingIn && rounds.confirm(core, now: now))
+        // Under a stand-in, the lessor may still be the primary of an earlier term.
+        let (lessor, isConfirmed) = (core.applier.lessor, core.hasAppliedInTerm && rounds.confirm(core, now: now))
         core.leaseChanges.update(core.raft, applied: core.appliedIndex)
         var doubtful: [Renewal] = []
         var certain: [Renewal] = []
-        var permissions = LeasePermissions(core)
+        var permissions = LeasePermissions(context)
         for var renewal in renewals {
             renewal.arrival = arrival
             let lease = renewal.lease
@@ -281,7 +281,7 @@ struct LeaseRenewals {
         for (renewal, result) in batch.renewals {
             let ttl = isCleared ? result.ttl : result.checkpointedTTL ?? result.ttl
             // Another leader may have revoked it before the entry.
-            answer(renewal, lessor.contains(renewal.lease) ? .renewed(ttl: ttl) : .gone, &context)
+            answer(renewal, lessor.isKnown(renewal.lease) ? .renewed(ttl: ttl) : .gone, &context)
         }
     }
 
@@ -302,7 +302,7 @@ struct LeaseRenewals {
 
     /// The renewals whose clients may write all keys of their leases; the others are refused.
     private mutating func permitted(_ renewals: [Renewal], _ context: inout LoopContext) -> [Renewal] {
-        var permissions = LeasePermissions(context.core)
+        var permissions = LeasePermissions(context)
         return renewals.filter { renewal in
             guard let refusal = permissions.refusal(of: renewal) else { return true }
             answer(renewal, .refused(refusal), &context)

@@ -132,7 +132,6 @@ package final class MemberLoop {
         case .proposals(let batch): requests.add(batch)
         case .request(let request): take(request: request)
         case .reads(let batch): wait(for: .clients(batch))
-        case .renewals(let batch) where isStandingIn: run { leases.forwardAsStandIn(batch, &$0) }
         case .renewals(let batch): run { renewals.renew(batch, &$0) }
         case .leasesAnswered(let ticket, let answers): finishErrand(ticket, .leases(answers))
         case .appended(let messages):
@@ -256,7 +255,6 @@ package final class MemberLoop {
         if requests.finish(output, appliedIndex: core.appliedIndex, now: now, &pending.answers) { wantsTurn = true }
         requests.answerRefused(core, now: now, &pending.answers)
         finishReads(output)
-        if case let kept = leases.takeKept(), !kept.isEmpty { run { renewals.renew(kept, &$0) } }
         // A thread that carries Raft's messages leaves them to the next turn.
         if core.mayUseStore { walkLeases() }
         run { renewals.follow(output.outcomes, &$0) }

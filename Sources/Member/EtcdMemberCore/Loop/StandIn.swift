@@ -68,6 +68,7 @@ extension MemberLoop {
         if timers.takeTick(now: now) {
             tickRaft()
             pending.timedOutRequests += requests.expire(core, now: now, &answers)
+            run { renewals.expire(&$0) }
         }
         core.finishHandovers(now: now)
         run { membership.follow(handovers: exchange(&core.output.handovers, with: []), &$0) }
@@ -81,7 +82,7 @@ extension MemberLoop {
             for case .renewals(let batch, _) in reads.takeRenewals() {
                 run { abandoned += renewals.abandon(batch, &$0) }
             }
-            run { leases.forwardAsStandIn(abandoned, &$0) }
+            if !abandoned.isEmpty { take(.renewals(abandoned)) }
         }
         walkLeases()
         if !core.isLeader { run { leases.send(&$0) } }
