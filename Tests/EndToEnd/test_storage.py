@@ -268,6 +268,23 @@ def test_slow_readers_of_large_ranges(member_with, method):
     client.close()
 
 
+def test_more_slow_readers_than_the_memory_for_responses_holds_keep_nobody_waiting(member_with, client_of):
+    member = member_with(None).start()
+    client = client_of(member)
+    fill(client, 500)
+    good(client.call("KV.Put", key=b"large", value=bytes(1_000_000)))
+    readers = [SlowReader(member) for _ in range(900)]
+    try:
+        wait_until(lambda: resident_anonymous(member) > 256 << 20, "their responses")
+        # Sooner than a stalled reader loses its connection.
+        for _ in range(5):
+            assert good(client.call("KV.Range", key=b"\0", range_end=b"\0", timeout=45)).count == 501
+            assert good(client.call("KV.Range", key=b"large", timeout=45)).count == 1
+    finally:
+        for reader in readers:
+            reader.close()
+
+
 class Flood:
     """A client that makes many calls in one breath, opens all windows and reads nothing."""
 

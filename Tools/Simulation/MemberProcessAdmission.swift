@@ -5,6 +5,9 @@ import EtcdBudget
 struct RequestBudget {
     /// How long a write waits before its caller gives up, in microseconds.
     static let deadline: Int64 = 2_000_000
+    /// After this time a connection's bytes may be parked, as those of the server's slow readers are.
+    static let slowHolder: Int64 = 1_000
+    static let parkingLimit = 100
 
     var budget: ByteBudget
     var waiting: [ByteBudget.Ticket: () -> Void] = [:]
@@ -17,7 +20,8 @@ struct RequestBudget {
         let isSmall = !settings.hasLastingConditions && random.one(in: 3)
         budget =
             isSmall
-            ? ByteBudget(limit: random.pick([200, 2_000, 20_000]), modestPart: 8) : ByteBudget(limit: 256 << 20)
+            ? ByteBudget(limit: random.pick([200, 2_000, 20_000]), modestPart: 8, parkingLimit: Self.parkingLimit)
+            : ByteBudget(limit: 256 << 20)
     }
 }
 
@@ -34,10 +38,11 @@ extension MemberProcess {
             world.recorder.check(
                 requests.budget.used < requests.budget.ceiling + requests.largestClaim,
                 "m\(machine.number) has granted \(requests.budget.used) bytes of \(requests.budget.limit)")
+            if requests.budget.waiting > 0 {
+                later(RequestBudget.slowHolder) { [self] in resume(requests.budget.park(connection)) }
+            }
             propose { [unowned self] outcome in
-                for ticket in requests.budget.release(bytes, of: connection) {
-                    if let next = requests.waiting.removeValue(forKey: ticket) { later(0, next) }
-                }
+                resume(requests.budget.release(bytes, of: connection))
                 reply(outcome)
             }
         }
@@ -52,5 +57,13 @@ extension MemberProcess {
             requests.waiting[ticket] = nil
             reply(.failure(.timeout))
         }
+    }
+
+    private func resume(_ granted: [ByteBudget.Ticket]) {
+        let budget = requests.budget
+        world.recorder.check(
+            budget.used >= 0 && (0...RequestBudget.parkingLimit).contains(budget.parkedBytes),
+            "m\(machine.number) has parked \(budget.parkedBytes) bytes beside \(budget.used)")
+        for ticket in granted { if let next = requests.waiting.removeValue(forKey: ticket) { later(0, next) } }
     }
 }

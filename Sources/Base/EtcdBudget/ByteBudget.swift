@@ -12,6 +12,9 @@ import EtcdInvariants
 /// Enough connections fill any budget with one claim each. So those that hold a modest amount in all have a quarter to themselves,
 /// beyond the limit if need be.
 ///
+/// A crowd of slow connections would make all others wait. So what each holds within its share can be *parked*: it then counts
+/// against a second, larger limit.
+///
 /// Users take turns, and so do the connections of a user. The modest claims of one connection and user are granted in order,
 /// and so are the others.
 package struct ByteBudget: Sendable {
@@ -29,7 +32,11 @@ package struct ByteBudget: Sendable {
 
     package let limit: Int
     private let largestModest: Int
+    /// Without what is parked.
     package private(set) var used = 0
+    private let parkingLimit: Int
+    package private(set) var parkedBytes = 0
+    private var parked: [UInt64: Int] = [:]
     /// How many claims wait.
     package private(set) var waiting = 0
     private var held: [UInt64: Int] = [:]
@@ -42,7 +49,8 @@ package struct ByteBudget: Sendable {
 
     /// - Parameter modestPart: a modest claim is at most this part of the budget. Of the server's responses the default is 128 KiB:
     ///   most single keys, and no long list.
-    package init(limit: Int, modestPart: Int = 4096) {
+    package init(limit: Int, modestPart: Int = 4096, parkingLimit: Int = 0) {
+        self.parkingLimit = parkingLimit
         self.limit = limit
         largestModest = limit / modestPart
     }
@@ -129,6 +137,31 @@ package struct ByteBudget: Sendable {
     package mutating func release(_ bytes: Int, of connection: UInt64) -> [Ticket] {
         invariant(bytes >= 0 && bytes <= held(by: connection), "a connection gives back no more than it holds")
         change(-bytes, for: connection)
+        if parkedBytes > 0, parked[connection] ?? 0 > held(by: connection) {
+            setParked(held(by: connection), for: connection)
+        }
+        return grantWaiting()
+    }
+
+    /// `connection` is slow to give its bytes back. They are parked only to keep the last sixteenth of the budget free, so that
+    /// memory grows no more than it must. Returns the claims that are granted now.
+    package mutating func park(_ connection: UInt64) -> [Ticket] {
+        let bytes = min(held(by: connection), limit / Self.shares)
+        guard used > limit - limit / 16, parkedBytes - (parked[connection] ?? 0) + bytes <= parkingLimit else {
+            return []
+        }
+        setParked(bytes, for: connection)
+        return grantWaiting()
+    }
+
+    private mutating func setParked(_ bytes: Int, for connection: UInt64) {
+        let more = bytes - (parked[connection] ?? 0)
+        parked[connection] = bytes > 0 ? bytes : nil
+        parkedBytes += more
+        used -= more
+    }
+
+    private mutating func grantWaiting() -> [Ticket] {
         var granted: [Ticket] = []
         while waiting > 0, used < limit || hasReserve, let ticket = grantNext() { granted.append(ticket) }
         return granted

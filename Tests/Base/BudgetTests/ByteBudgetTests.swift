@@ -88,6 +88,28 @@ import Testing
         #expect(budget.release(10_241, of: 0) == [large])
     }
 
+    @Test(arguments: [
+        // What others hold, what the slow connection holds, the limit for parking, and what is parked.
+        (1190, 10, 100, 0), (1191, 10, 100, 10), (1270, 4, 100, 4), (1000, 280, 100, 10), (1270, 10, 9, 0),
+    ])
+    func aSlowShareIsParkedOnceAndOnlyNearTheLimit(others: Int, held: Int, parkingLimit: Int, parked: Int) {
+        var budget = ByteBudget(limit: Self.limit, parkingLimit: parkingLimit)
+        budget.add(others, for: 1)
+        budget.add(held, for: 2)
+        for _ in 0..<2 { _ = budget.park(2) }
+        #expect(budget.parkedBytes == parked && budget.used == others + held - parked)
+        _ = budget.release(held, of: 2)
+        #expect(budget.parkedBytes == 0 && budget.used == others)
+    }
+
+    @Test func parkingMakesRoomForOthersAndNotForTheSlow() {
+        var budget = ByteBudget(limit: Self.limit, parkingLimit: Self.limit)
+        for connection: UInt64 in 1...128 { budget.add(10, for: connection) }
+        _ = budget.enqueue(5, for: 1, user: 0)
+        let fresh = budget.enqueue(5, for: 200, user: 0)
+        #expect(budget.park(1) == [fresh])
+    }
+
     @Test func onlyAClaimThatWaitsCanBeCancelled() {
         var budget = ByteBudget(limit: Self.limit)
         budget.add(Self.limit, for: 1)

@@ -18,8 +18,11 @@ public final class ResponseMemory: Sendable {
     let bodies: SharedBodies
 
     /// A budget of `limit` bytes.
-    public init(limit: Int) {
-        budget = SharedBudget(limit: limit)
+    public convenience init(limit: Int) { self.init(limit: limit, processMemory: 0) }
+
+    /// A crowd of slow readers may also take a quarter of `processMemory`. etcd would hold all of their responses, and not a chunk of each.
+    package init(limit: Int, processMemory: Int) {
+        budget = SharedBudget(limit: limit, parkingLimit: processMemory / 4)
         bodies = SharedBodies(in: budget)
     }
 
@@ -67,6 +70,7 @@ final class UnreadResponses {
             let info = TCPInfo(channel)
             return (info.linkTime, info.acknowledgedBytes)
         }
+        stall.onSecond = { [budget, connection] in budget.park(connection) }
         stall.start { [budget, connection] in
             if budget.used >= budget.limit || !budget.isWithinShare(connection) { close() }
         }

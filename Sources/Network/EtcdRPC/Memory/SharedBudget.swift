@@ -17,9 +17,9 @@ package final class SharedBudget: Sendable {
     /// How many bytes of granted requests have arrived so far, over all connections.
     let arrived = Atomic<Int>(0)
 
-    package init(limit: Int) {
+    package init(limit: Int, parkingLimit: Int = 0) {
         self.limit = limit
-        state = Mutex(State(budget: ByteBudget(limit: limit)))
+        state = Mutex(State(budget: ByteBudget(limit: limit, parkingLimit: parkingLimit)))
     }
 
     package var used: Int { bytes.load(ordering: .relaxed) }
@@ -55,9 +55,14 @@ package final class SharedBudget: Sendable {
     /// Counts `count` bytes that are in memory already; negative when they have been freed.
     func note(_ count: Int, for connection: UInt64) {
         guard count < 0 else { return change { $0.budget.add(count, for: connection) } }
-        let wakers = change { state in
-            state.budget.release(-count, of: connection).compactMap { state.wakers.removeValue(forKey: $0) }
-        }
+        wake { $0.release(-count, of: connection) }
+    }
+
+    /// See `ByteBudget.park(_:)`.
+    func park(_ connection: UInt64) { wake { $0.park(connection) } }
+
+    private func wake(_ grant: (inout ByteBudget) -> [ByteBudget.Ticket]) {
+        let wakers = change { state in grant(&state.budget).compactMap { state.wakers.removeValue(forKey: $0) } }
         for wake in wakers { wake() }
     }
 
