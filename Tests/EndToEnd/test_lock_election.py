@@ -601,3 +601,16 @@ def test_waiters_leave_the_line_with_their_call_or_their_proxy(member_with, prox
     standing(direct, b"p/n/", 2)
     proxy.kill()
     standing(direct, b"p/n/", 1)
+
+
+@pytest.mark.ours_only
+def test_a_member_that_stops_has_taken_its_waiters_out_of_the_line(cluster_with, client_of):
+    cluster = cluster_with(OURS, OURS, OURS)
+    leader, member = cluster.leader(), cluster.followers()[0]
+    client = client_of(member)
+    grant(client, *range(1, 42))
+    good(client.call("Lock.Lock", name=b"n", lease=1))
+    waiters = [Waiting(client, ("Lock.Lock", "Election.Campaign")[lease % 2], name=b"n", lease=lease) for lease in range(2, 42)]
+    reaches(member, "mvcc_watcher_total", len(waiters))
+    member.stop()
+    assert leader.ask("KV.Range", key=b"n/", range_end=b"n0").count == 1

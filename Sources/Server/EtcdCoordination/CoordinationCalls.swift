@@ -9,6 +9,7 @@ import SwiftProtobuf
 struct CoordinationCalls: Sendable {
     let caller: MethodCaller
     var isUnderAuth = false
+    var waiting: WaitingCalls?
 
     func txn(_ request: Etcdserverpb_TxnRequest) async throws -> Etcdserverpb_TxnResponse {
         try await call(.txn, request)
@@ -27,7 +28,8 @@ struct CoordinationCalls: Sendable {
     /// No task is in between, so that the client's retry comes after it.
     func giveUp(_ key: Data, created: Int64) {
         guard !isUnderAuth, let message = try? Self.encode(Self.removal(of: key, created: created)) else { return }
-        caller.send(EtcdMethod.txn.path, message)
+        let replies = caller.send(EtcdMethod.txn.path, message)
+        waiting?.follow(removal: replies)
     }
 
     private static func removal(of key: Data, created: Int64) -> Etcdserverpb_TxnRequest {

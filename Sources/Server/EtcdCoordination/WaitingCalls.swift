@@ -10,6 +10,7 @@ package final class WaitingCalls: Sendable {
 
     private let limit: Int
     private let count = Atomic<Int>(0)
+    private let removals = Atomic<Int>(0)
     private let isUnderAuth: @Sendable () -> Bool
 
     package init(limit: Int = usualLimit, isUnderAuth: @escaping @Sendable () -> Bool = { false }) {
@@ -34,7 +35,7 @@ package final class WaitingCalls: Sendable {
             guard enter() else { return call.fail(Self.tooMany) }
             call.releaseRequest()
         }
-        let calls = CoordinationCalls(caller: call.caller, isUnderAuth: isUnderAuth())
+        let calls = CoordinationCalls(caller: call.caller, isUnderAuth: isUnderAuth(), waiting: self)
         let task = Task { [self] in
             defer { if waits { leave() } }
             do {
@@ -44,6 +45,21 @@ package final class WaitingCalls: Sendable {
             }
         }
         call.onCancel { _ in task.cancel() }
+    }
+
+    /// Counts the removal of a cancelled call's key until it has its response or times out.
+    func follow(removal replies: MethodReplies) {
+        removals.add(1, ordering: .relaxed)
+        Task { [self] in
+            _ = try? await replies.next()
+            removals.subtract(1, ordering: .relaxed)
+        }
+    }
+
+    /// Waits for those removals while they `maySucceed`. This happens once in a member's life, so looking again is simpler than being told.
+    package func finishRemovals(while maySucceed: () -> Bool) async {
+        while removals.load(ordering: .relaxed) > 0, maySucceed(), (try? await Task.sleep(for: .milliseconds(5))) != nil
+        {}
     }
 
     static let tooMany = Status(.resourceExhausted, "etcdserver: too many requests")

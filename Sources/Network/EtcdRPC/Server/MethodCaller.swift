@@ -32,8 +32,8 @@ public struct MethodCaller: Sendable {
         try await open(path, message, halfCloses: true).next()
     }
 
-    /// Makes a unary call whose response nobody waits for.
-    package func send(_ path: String, _ message: [UInt8]) { _ = open(path, message, halfCloses: true) }
+    /// Makes a unary call at once, without a task.
+    package func send(_ path: String, _ message: [UInt8]) -> MethodReplies { open(path, message, halfCloses: true) }
 
     /// Opens the streaming method at `path` with one request. The client's side of the stream stays open.
     public func open(_ path: String, _ message: [UInt8]) -> MethodReplies { open(path, message, halfCloses: false) }

@@ -34,6 +34,7 @@ struct Services {
 
     /// What gRPC's health service says about the server.
     let notice: ServingNotice
+    let waiting: WaitingCalls
     /// The methods by path. If several services have a path, the first of them serves it.
     let methods: [String: Method]
 
@@ -55,7 +56,7 @@ struct Services {
             batchers: needs.batchers, member: needs.member, status: needs.status,
             hashes: needs.hashes, quota: needs.configuration.quotaBackendBytes, requestLimit: requestLimit,
             metrics: needs.observation.metrics, notice: notice)
-        let waiting = WaitingCalls { [authority = needs.batchers.authority] in authority.isEnabled }
+        waiting = WaitingCalls { [authority = needs.batchers.authority] in authority.isEnabled }
         let sampler = ActivitySampler(authority: needs.batchers.authority)
         let inspection = InspectionService(
             batchers: needs.batchers, large: needs.large, sampler: sampler, backup: needs.backup)

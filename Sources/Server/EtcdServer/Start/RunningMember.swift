@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdBackup
 import EtcdConfiguration
+import EtcdCoordination
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdInvariants
@@ -49,6 +50,7 @@ final class RunningMember: @unchecked Sendable {
     private let peers: PeerTransport
     private let certificates: CertificateMonitor
     private let notice: ServingNotice
+    private let waitingCalls: WaitingCalls
     private let audit: AuditTrail?
     let run: MemberRun
 
@@ -163,7 +165,7 @@ final class RunningMember: @unchecked Sendable {
         prepared.tls.followRevocations(on: group.next())
         certificates = CertificateMonitor(prepared.tls, metrics: metrics, logger: logger)
         certificates.start(on: group.next())
-        let memory = ResponseMemory(limit: LargeReads.memoryLimit)
+        let memory = ResponseMemory(limit: LargeReads.memoryLimit, processMemory: MemoryLimit.ofProcess)
         let large = LargeReads(
             readers: pools.readers, diskReaders: pools.diskReaders, memory: memory, publisher: publisher,
             quota: Int(configuration.quotaBackendBytes))
@@ -204,7 +206,7 @@ final class RunningMember: @unchecked Sendable {
                 hashes: hashes, watch: watch, passwords: pools.passwords, releases: releases, backup: backup,
                 configuration: configuration, logger: logger,
                 observation: observation, audit: audit))
-        notice = services.notice
+        (notice, waitingCalls) = (services.notice, services.waiting)
         let disputes = DisputeRestriction(status: status)
         let guards = CallGuards(
             leaders: leaders, learners: LearnerRestriction(status: status), disputes: disputes,
@@ -251,6 +253,10 @@ final class RunningMember: @unchecked Sendable {
         let limit = TimeAmount.milliseconds(parts.loop.core.settings.requestTimeout)
         await handOver(run.handedOver.first)
         try? await clients.shutdown(limit: limit)
+        // The keys of those that waited for a lock would block it for as long as their leases live.
+        await waitingCalls.finishRemovals { [status = parts.status, run] in
+            status.leader.load(ordering: .relaxed) != 0 && !run.isLost
+        }
         await handOver(run.handedOver.last)
         await close(within: limit, isLost: run.isLost)
     }

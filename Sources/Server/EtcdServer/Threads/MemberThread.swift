@@ -368,8 +368,7 @@ final class MemberThread: @unchecked Sendable {
         status.clusterVersion = core.clusterVersion
         status.appliedIndex.store(core.appliedIndex, ordering: .releasing)
         status.committedIndex.store(core.committedIndex, ordering: .relaxed)
-        status.isLearner.store(
-            applier.cluster.members[status.memberID]?.isLearner ?? false, ordering: .relaxed)
+        status.isLearner.store(applier.cluster.members[status.memberID]?.isLearner ?? false, ordering: .relaxed)
         status.pendingProposals.store(loop.waitingRequests, ordering: .relaxed)
         status.slowReadRounds.store(core.slowReadRounds, ordering: .relaxed)
         status.failedReadRounds.store(core.failedReadRounds, ordering: .relaxed)
