@@ -1,3 +1,4 @@
+import CEtcdStaticLink
 import EtcdBackup
 import EtcdBackupStorage
 import EtcdCommandLine
@@ -29,6 +30,7 @@ struct Etcd {
         let signals = TerminationSignals()
         let configuration = self.configuration()
         if configuration.http.servesProfiles && isRepeatable(configuration) { HeapProfile.restartWithSampling() }
+        etcd_map_code_in_huge_pages()
         let writer = startLog(configuration.logging)
         let logging = configuration.logging
         let logger = Logger.member(

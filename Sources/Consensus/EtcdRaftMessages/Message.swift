@@ -50,7 +50,7 @@ public struct Message: Equatable, Sendable {
     }
     /// Cheaper than a look at ``snapshot``, which copies it.
     package var hasSnapshot: Bool { if case .some = rare { true } else { false } }
-    private var rare = Rare.none
+    private var rare: Rare
     public var reject: Bool
     /// How far the rejecting member's log may agree with the sender's.
     public var rejectHint: UInt64
@@ -83,7 +83,7 @@ public struct Message: Equatable, Sendable {
         self.rejectHint = rejectHint
         self.context = context
         self.responses = responses
-        if let snapshot { rare = .some(snapshot) }
+        rare = snapshot.map(Rare.some) ?? .none
     }
 }
 

@@ -29,10 +29,18 @@ private func append(
         return messages
     }
 
-    @Test("A message on a stream of messages is its length in eight bytes, then itself")
-    func messageFrame() {
+    @Test(
+        "A message on a stream of messages is its length in eight bytes, then itself",
+        arguments: [
+            Message(type: .heartbeat, to: 2, from: 1, term: 7, commit: 5),
+            Message(
+                type: .append, to: .max, from: 1 << 40, term: 3, logTerm: 2, index: 128,
+                entries: [Entry(), Entry(data: [1])],
+                commit: 5, vote: 6, snapshot: Snapshot(data: [7]), reject: true, rejectHint: 8, context: [9],
+                responses: [Message(type: .appendResponse)]),
+        ])
+    func messageFrame(message: Message) {
         var encoder = StreamEncoder(.messages)
-        let message = Message(type: .heartbeat, to: 2, from: 1, term: 7, commit: 5)
         let body = message.encoded()
         #expect(encoder.encoded(message) == [0, 0, 0, 0, 0, 0, 0, UInt8(body.count)] + body)
     }

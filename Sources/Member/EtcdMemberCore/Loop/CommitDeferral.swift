@@ -33,10 +33,11 @@ struct CommitDeferral {
     private var entriesAt = Int64.min
     private var isBusy = false
     private var steadyBatches = 0
-    private var kept: Message?
+    /// All that a deferred order says.
+    private var kept: (from: UInt64, to: UInt64, state: HardState)?
 
     /// When the deferred order is due; the maximum time if there is none.
-    private(set) var deadline = Int64.max
+    var deadline: Int64 { kept == nil ? .max : entriesAt + Self.maximumDelay }
 
     /// The order to pass to the log for Raft's `order`; nil if it can wait.
     mutating func pass(_ order: consuming Message, now: Int64) -> Message? {
@@ -45,12 +46,11 @@ struct CommitDeferral {
             // heartbeat.
             order.responses.removeAll { $0.type == .appendResponse }
             if isBusy, now < entriesAt + Self.maximumDelay {
-                order.responses = []
-                (kept, deadline) = (order, entriesAt + Self.maximumDelay)
+                kept = (order.from, order.to, HardState(term: order.term, vote: order.vote, commit: order.commit))
                 return nil
             }
         }
-        if let kept = take(), order.term == 0 {
+        if let kept = kept.take()?.state, order.term == 0 {
             (order.term, order.vote, order.commit) = (kept.term, kept.vote, kept.commit)
         }
         if order.term != 0 { ordered = HardState(term: order.term, vote: order.vote) }
@@ -65,8 +65,9 @@ struct CommitDeferral {
 
     /// The deferred order, which must go to the log now.
     mutating func take() -> Message? {
-        deadline = .max
-        return kept.take()
+        guard let (from, to, state) = kept.take() else { return nil }
+        return Message(
+            type: .storageAppend, to: to, from: from, term: state.term, commit: state.commit, vote: state.vote)
     }
 
     /// Whether `order` has a commit index and otherwise repeats what earlier ones had.
