@@ -268,9 +268,9 @@ def test_slow_readers_of_large_ranges(member_with, method):
     client.close()
 
 
-def test_more_slow_readers_than_the_memory_for_responses_holds_keep_nobody_waiting(member_with, client_of):
+def test_more_slow_readers_than_the_memory_for_responses_holds_keep_nobody_waiting(member_with):
     member = member_with(None).start()
-    client = client_of(member)
+    client = Client(member.endpoint)
     fill(client, 500)
     good(client.call("KV.Put", key=b"large", value=bytes(1_000_000)))
     readers = [SlowReader(member) for _ in range(900)]
@@ -281,8 +281,8 @@ def test_more_slow_readers_than_the_memory_for_responses_holds_keep_nobody_waiti
             assert good(client.call("KV.Range", key=b"\0", range_end=b"\0", timeout=45)).count == 501
             assert good(client.call("KV.Range", key=b"large", timeout=45)).count == 1
     finally:
-        for reader in readers:
-            reader.close()
+        for each in (*readers, client):
+            each.close()
 
 
 class Flood:
