@@ -1,7 +1,9 @@
 """Locks and elections as services: the same answers as etcd's, the same line for them and for etcd's own clients."""
 
 import contextlib
+import json
 import signal
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -10,7 +12,7 @@ import grpc
 import pytest
 from google.protobuf import message_factory
 
-from harness import metrics
+from harness import metrics, settings
 from harness.api import Calls, Client, Failure, api
 from harness.cluster import GO, OURS
 from harness.etcdctl import Session
@@ -614,3 +616,6 @@ def test_a_member_that_stops_has_taken_its_waiters_out_of_the_line(cluster_with,
     reaches(member, "mvcc_watcher_total", len(waiters))
     member.stop()
     assert leader.ask("KV.Range", key=b"n/", range_end=b"n0").count == 1
+    # It has waited for their removal, which a long link would otherwise lose.
+    status = [settings.ETCDUTL_UNDER_TEST, "snapshot", "status", member.data_dir / "member/snap/db", "-w=json"]
+    assert json.loads(subprocess.check_output(status))["revision"] == leader.ask("Maintenance.Status").header.revision
