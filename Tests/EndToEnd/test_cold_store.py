@@ -126,6 +126,8 @@ def test_a_leader_that_waits_within_an_entry_renews_leases(cold):
         wait_until(lambda: disk.reads > 5, "its reads")
         for member in (leader, other):
             with contextlib.closing(member.client.stream("Lease.LeaseKeepAlive")) as stream:
+                # Only the store can say that there is no such lease.
+                stream.send(ID=404)
                 stream.send(ID=LEASE)
                 assert stream.next().TTL == 3600
         assert leader.ask("Maintenance.Status").header.revision == before

@@ -1,48 +1,60 @@
 import EtcdMemberCore
 
-/// The `LeaseKeepAlive` streams of one process. Its callers give up and send again, so a stream gets several renewals at once.
+/// The `LeaseKeepAlive` streams of one process, each of which carries several leases.
 final class KeepAliveStreams {
     typealias Reply = (MemberProcess.Reply) -> Void
     /// Hands a renewal to the member.
     typealias Send = (@escaping Reply) -> Void
+    private typealias Queue = KeepAliveQueue<(send: Send, reply: Reply)>
 
-    private final class Stream {
-        var queue: KeepAliveQueue<(send: Send, reply: Reply), MemberProcess.Reply>
+    private struct Stream {
+        var queue: Queue
         /// What waits in flow control.
-        var unread: [(send: Send, reply: Reply)] = []
-
-        init() {
-            var limits = KeepAliveLimits()
-            (limits.stream, limits.crowd) = (3, 16)
-            queue = KeepAliveQueue(limits)
-        }
+        var unread: [(lease: Int64, send: Send, reply: Reply)] = []
     }
 
-    /// By lease.
-    private var streams: [Int64: Stream] = [:]
+    private weak var process: MemberProcess?
+    private var streams: [Stream]
     private var underWay = 0
 
-    func renew(_ lease: Int64, reply: @escaping Reply, send: @escaping Send) {
-        if streams[lease] == nil { streams[lease] = Stream() }
-        streams[lease]?.unread.append((send, reply))
-        read(lease)
+    init(of process: MemberProcess) {
+        self.process = process
+        var limits = KeepAliveLimits()
+        if !process.world.settings.hasLastingConditions { (limits.stream, limits.crowd) = (3, 6) }
+        streams = Array(repeating: Stream(queue: Queue(limits)), count: 5)
     }
 
-    private func read(_ lease: Int64) {
-        guard let stream = streams[lease] else { return }
-        while !stream.unread.isEmpty, stream.queue.hasRoom(underWay: underWay) {
-            let request = stream.unread.removeFirst()
-            let position = stream.queue.add(request)
+    /// A lease shares its stream with the one whose ID is its negative.
+    func renew(_ lease: Int64, reply: @escaping Reply, send: @escaping Send) {
+        let stream = Int(abs(lease)) % streams.count
+        streams[stream].unread.append((lease, send, reply))
+        read(stream)
+    }
+
+    private func read(_ stream: Int) {
+        while !streams[stream].unread.isEmpty, streams[stream].queue.hasRoom(underWay: underWay) {
+            let (lease, send, reply) = streams[stream].unread.removeFirst()
+            let position = streams[stream].queue.add((send, reply), for: lease)
             underWay += 1
-            request.send { [self] response in
+            send { [self] response in
                 underWay -= 1
-                for (request, response, hasWaited) in stream.queue.finish(position, with: response) {
-                    if hasWaited, case .success = response { request.send { _ in } }
-                    request.reply(response)
-                }
-                read(lease)
+                respond(streams[stream].queue.finish(position, with: response), on: stream)
             }
         }
-        if stream.queue.isEmpty { streams[lease] = nil }
     }
+
+    private func respond(_ due: [Queue.Due], on stream: Int) {
+        for (_, request, response, hasWaited) in due {
+            if hasWaited, case .success = response { request.send { _ in } }
+            request.reply(response)
+        }
+        read(stream)
+        guard let process, streams[stream].queue.startsTimer() else { return }
+        process.later(process.keepAliveHold) { [self] in respond(streams[stream].queue.timerFired(), on: stream) }
+    }
+}
+
+extension MemberProcess {
+    /// In microseconds.
+    var keepAliveHold: Int64 { 1_000 * KeepAliveLimits.holdMilliseconds(election: core.settings.electionMilliseconds) }
 }

@@ -49,7 +49,7 @@ final class MemberProcess {
 
     /// What waits for the loop, by ticket.
     private var calls: [UInt32: WaitingCall] = [:]
-    private var keepAlives = KeepAliveStreams()
+    private lazy var keepAlives = KeepAliveStreams(of: self)
     private var reads: [UInt32: (EtcdError?) -> Void] = [:]
     private var lastTicket: UInt32 = 0
     var requests: RequestBudget
@@ -438,7 +438,7 @@ final class MemberProcess {
         isAlive = false
         endCalls()
         // These hold closures that hold the process.
-        (keepAlives, backendWork.beforeDefragmentation) = (KeepAliveStreams(), [])
+        (keepAlives, backendWork.beforeDefragmentation) = (KeepAliveStreams(of: self), [])
         _ = takeLate()
     }
 

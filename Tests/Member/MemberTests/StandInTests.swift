@@ -181,6 +181,12 @@ import Testing
             let renewals = [7, 8].map { Renewal(lease: $0, caller: nil, reply: .client(origin: 0, ticket: 1)) }
             #expect(leader.loop.standIn([.renewals(renewals)], at: leader.now).renewals.map(\.lease) == [7])
             #expect(lessor.nextExpiry(now: 0) == leader.now + 5_000)
+            // After a pause it needs new heartbeats, but not its store.
+            leader.now += 2_000
+            #expect(leader.loop.standIn([.renewals(renewals)], at: leader.now).renewals.isEmpty)
+            let paused = leader.now
+            for _ in 0..<3 { try tick(trio, blocked: leader) }
+            #expect(try #require(lessor.nextExpiry(now: 0)) > paused + 5_000)
         }
         leader.core.storeUse = file
         leader.put("a", "1")

@@ -70,8 +70,10 @@ final class LeaseCrowd: SimulatedClient {
             if !isOver { renew(holder, at: isStopped ? 0 : time) }
             isOver = true
         }
-        let deadline = endOfLeadersRead
+        let deadline = endOfLeadersRead(for: lease)
         progress.ask(.renewal, on: machine) { process, reply in
+            // One that must wait for the store, ahead of it on its stream.
+            if deadline != nil { process.renew(-lease) { _ in } }
             process.renew(lease, reply: reply)
         } completion: { [self] reply in
             world.recorder.check(
@@ -90,10 +92,10 @@ final class LeaseCrowd: SimulatedClient {
     }
 
     /// When the leader's store goes on, if a renewal has the time to finish before that and no reason to wait for it.
-    private var endOfLeadersRead: Int64? {
+    private func endOfLeadersRead(for lease: Int64) -> Int64? {
         let (leader, bound) = (progress.leader, progress.bounds.renewal(progress.backlog(since: progress.mark)))
-        guard leader.store.blocksUntil > world.simulator.now + bound, progress.stall == nil,
-            world.observer.model.leases.keys.allSatisfy(leader.core.applier.lessor.isKnown)
+        guard leader.store.blocksUntil > world.simulator.now + bound + 2 * leader.keepAliveHold, progress.stall == nil,
+            leader.core.applier.lessor.isKnown(lease)
         else { return nil }
         return leader.store.blocksUntil - 1
     }

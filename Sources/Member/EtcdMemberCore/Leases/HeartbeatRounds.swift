@@ -23,7 +23,8 @@ struct HeartbeatRounds {
 
     /// Whether `core` leads, and any successor begins less than an election timeout before `now`, or later.
     func confirm(_ core: MemberCore, now: Int64) -> Bool {
-        guard core.isLeader, core.takesProposals else { return false }
+        // Under a stand-in, the lessor may still be the primary of an earlier term.
+        guard core.isLeader, core.takesProposals, core.hasAppliedInTerm else { return false }
         let confirmed = core.raft.confirmedRound
         return rounds.contains {
             $0.term == core.term && $0.number <= confirmed && Self.isRecent($0.time, core, now: now)

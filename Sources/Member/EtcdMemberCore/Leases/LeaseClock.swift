@@ -40,8 +40,8 @@ struct LeaseClock {
     /// The time that counts as the arrival of renewals in this turn.
     var heard: Int64 { pauses.first?.start ?? lastTurn }
 
-    /// Renewals of this turn begin to wait.
-    mutating func beginRenewals() { unconfirmed[heard, default: 0] += 1 }
+    /// Renewals begin to wait; by default, those of this turn.
+    mutating func beginRenewals(arrival: Int64? = nil) { unconfirmed[arrival ?? heard, default: 0] += 1 }
 
     mutating func endRenewals(arrival: Int64) {
         unconfirmed[arrival] = unconfirmed[arrival].flatMap { $0 > 1 ? $0 - 1 : nil }

@@ -20,6 +20,8 @@ package struct Renewal: Sendable {
     package var reply: Reply
     /// When the leader got it, by its ``LeaseClock``.
     var arrival: Int64 = 0
+    /// Whether the leader had no recent heartbeats then.
+    var awaitsHeartbeats = false
 
     package init(lease: Int64, caller: Caller?, reply: Reply) {
         self.lease = lease
@@ -169,22 +171,21 @@ struct LeaseRenewals {
 
     // MARK: Renewals
 
-    mutating func renew(_ renewals: [Renewal], _ context: inout LoopContext) {
+    mutating func renew(_ renewals: [Renewal], arrival: Int64? = nil, _ context: inout LoopContext) {
         let renewals = context.due(renewals, in: .renewals) { .renew([$0]) }
         guard context.core.isLeader else {
             let permitted = permitted(renewals, &context)
             return context.add(.leases(.forward(permitted)))
         }
         guard !renewals.isEmpty else { return }
-        let (core, now, arrival) = (context.core, context.now, clock.heard)
-        // Under a stand-in, the lessor may still be the primary of an earlier term.
-        let (lessor, isConfirmed) = (core.applier.lessor, core.hasAppliedInTerm && rounds.confirm(core, now: now))
+        let (core, now, arrival) = (context.core, context.now, arrival ?? clock.heard)
+        let (lessor, isConfirmed) = (core.applier.lessor, rounds.confirm(core, now: now))
         core.leaseChanges.update(core.raft, applied: core.appliedIndex)
         var doubtful: [Renewal] = []
         var certain: [Renewal] = []
         var permissions = LeasePermissions(context)
         for var renewal in renewals {
-            renewal.arrival = arrival
+            (renewal.arrival, renewal.awaitsHeartbeats) = (arrival, !isConfirmed)
             let lease = renewal.lease
             let isKnown =
                 isConfirmed && !core.leaseChanges.contains(lease) && permissions.refusal(of: renewal) == nil
@@ -193,14 +194,26 @@ struct LeaseRenewals {
         }
         grant(certain, &context)
         guard !doubtful.isEmpty else { return }
-        clock.beginRenewals()
+        clock.beginRenewals(arrival: arrival)
         context.add(.confirm(doubtful, deadline: context.requestDeadline))
+    }
+
+    /// Judges renewals again that lacked only heartbeats. Their read also waits for the store, which may take far longer.
+    mutating func retry(_ renewals: [Renewal], _ context: inout LoopContext) {
+        renew(renewals, arrival: endWait(of: renewals), &context)
+    }
+
+    /// Returns their arrival.
+    @discardableResult
+    private mutating func endWait(of renewals: [Renewal]) -> Int64 {
+        guard let first = renewals.first else { invariantFailure("an empty batch of renewals has waited") }
+        clock.endRenewals(arrival: first.arrival)
+        return first.arrival
     }
 
     /// Completes renewals that arrived together, once it is known whether this member still leads.
     mutating func finish(_ renewals: [Renewal], _ error: EtcdError?, _ context: inout LoopContext) {
-        guard let arrival = renewals.first?.arrival else { invariantFailure("an empty batch of renewals has waited") }
-        clock.endRenewals(arrival: arrival)
+        endWait(of: renewals)
         let due = context.due(renewals, in: .lessorRenewals) { .renewals(.confirmedRenewals([$0], error)) }
         complete(due, error, &context)
     }
@@ -224,8 +237,7 @@ struct LeaseRenewals {
 
     /// Ends the wait of renewals without a look at the state machine, since another member leads. Returns those of clients.
     mutating func abandon(_ renewals: [Renewal], _ context: inout LoopContext) -> [Renewal] {
-        guard let arrival = renewals.first?.arrival else { invariantFailure("an empty batch of renewals has waited") }
-        clock.endRenewals(arrival: arrival)
+        endWait(of: renewals)
         return renewals.filter { renewal in
             guard case .question = renewal.reply else { return true }
             answer(renewal, .notPrimary, &context)

@@ -350,7 +350,7 @@ package final class MemberLoop {
         advanceFirstElection()
         pending.timedOutRequests += requests.expire(core, now: now, &pending.answers)
         expireReads()
-        run { renewals.expire(&$0) }
+        attendToRenewals()
         run { logged.expire(&$0) }
         run { storeV2.tick(&$0) }
         run { compactions.tick(&$0) }

@@ -57,8 +57,10 @@ struct ReadWaiters {
     }
 
     /// The renewals, oldest first.
-    mutating func takeRenewals() -> [Waiting] {
-        let tokens = waiting.filter { if case .renewals = $0.value { true } else { false } }.keys.sorted()
+    mutating func takeRenewals(where isWanted: (Renewal) -> Bool = { _ in true }) -> [Waiting] {
+        let tokens = waiting.filter {
+            if case .renewals(let batch, _) = $0.value { batch.allSatisfy(isWanted) } else { false }
+        }.keys.sorted()
         return tokens.compactMap { take($0) }
     }
 
@@ -81,6 +83,15 @@ extension MemberLoop {
         // Even confirmed renewals go to the next leader at once: its clock runs while they would wait for this member's disk.
         guard output.leaderChanged, !core.isLeader else { return }
         for waiting in reads.takeRenewals() { finish(waiting, .leaderChanged) }
+    }
+
+    /// To be called in each tick, by a stand-in too.
+    func attendToRenewals() {
+        run { renewals.expire(&$0) }
+        guard renewals.rounds.confirm(core, now: now) else { return }
+        for case .renewals(let batch, _) in reads.takeRenewals(where: \.awaitsHeartbeats) {
+            run { renewals.retry(batch, &$0) }
+        }
     }
 
     func expireReads() {

@@ -68,7 +68,7 @@ extension MemberLoop {
         if timers.takeTick(now: now) {
             tickRaft()
             pending.timedOutRequests += requests.expire(core, now: now, &answers)
-            run { renewals.expire(&$0) }
+            attendToRenewals()
         }
         core.finishHandovers(now: now)
         run { membership.follow(handovers: exchange(&core.output.handovers, with: []), &$0) }
@@ -85,7 +85,7 @@ extension MemberLoop {
             if !abandoned.isEmpty { take(.renewals(abandoned)) }
         }
         walkLeases()
-        if !core.isLeader { run { leases.send(&$0) } }
+        run { leases.send(&$0) }
         var dispatch = takeOutgoing()
         // The errands of the waiting turn keep their place. Its renewals do not: their clients send the next only after a response.
         dispatch.errands = Array(pending.errands[orderedErrands...])

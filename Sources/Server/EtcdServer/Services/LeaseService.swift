@@ -15,8 +15,13 @@ final class LeaseService: Sendable {
     private let status: MemberStatus
     private let large: LargeReads
     private let requestLimit: Int
+    private let hold: TimeAmount
 
-    init(batchers: RequestBatchers, member: MemberThread, status: MemberStatus, large: LargeReads, requestLimit: Int) {
+    init(
+        batchers: RequestBatchers, member: MemberThread, status: MemberStatus, large: LargeReads, requestLimit: Int,
+        electionMilliseconds: Int64
+    ) {
+        hold = .milliseconds(KeepAliveLimits.holdMilliseconds(election: electionMilliseconds))
         self.large = large
         self.batchers = batchers
         self.member = member
@@ -30,7 +35,7 @@ final class LeaseService: Sendable {
             EtcdMethod.leaseRevoke.path: .unary { [self] call, message in revoke(call, message) },
             EtcdMethod.leaseKeepAlive.path: .stream { [self] call in
                 LeaseKeepAliveStream(
-                    call: call, batcher: batchers[call.eventLoop], authority: batchers.authority)
+                    call: call, batcher: batchers[call.eventLoop], authority: batchers.authority, hold: hold)
             },
             EtcdMethod.leaseTimeToLive.path: .unary { [self] call, message in timeToLive(call, message) },
             EtcdMethod.leaseLeases.path: .unary { [self] call, message in leases(call, message) },
@@ -119,13 +124,15 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     private let call: StreamCall
     private let batcher: RequestBatcher
     private let authority: Authority
+    private let hold: TimeAmount
     private var isOver = false
-    private var queue = KeepAliveQueue<(lease: Int64, caller: Caller?), Result<[UInt8], EtcdError>>()
+    private var queue = KeepAliveQueue<Caller?>()
     private var isHalfClosed = false
     private var isPaused = false
     private var hasRoom: Bool { call.isWritable && queue.hasRoom(underWay: batcher.unansweredRenewals) }
 
-    init(call: StreamCall, batcher: RequestBatcher, authority: Authority) {
+    init(call: StreamCall, batcher: RequestBatcher, authority: Authority, hold: TimeAmount) {
+        self.hold = hold
         self.call = call
         self.batcher = batcher
         self.authority = authority
@@ -143,7 +150,7 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
         } catch {
             return finish(Status(error))
         }
-        batcher.renew(lease, for: caller, on: self, position: queue.add((lease, caller)))
+        batcher.renew(lease, for: caller, on: self, position: queue.add(caller, for: lease))
         guard !hasRoom else { return }
         isPaused = true
         call.pauseReading()
@@ -173,8 +180,11 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
 
     /// Takes the response to the renewal at `position` among all of this stream. On the stream's event loop.
     func deliver(_ reply: Result<[UInt8], EtcdError>, position: Int) {
-        guard !isOver else { return }
-        for ((lease, caller), next, hasWaited) in queue.finish(position, with: reply) where !isOver {
+        if !isOver { send(queue.finish(position, with: reply)) }
+    }
+
+    private func send(_ due: [KeepAliveQueue<Caller?>.Due]) {
+        for (lease, caller, next, hasWaited) in due where !isOver {
             if hasWaited, case .success = next { batcher.renew(lease, for: caller, on: self, position: nil) }
             switch next {
             case .success(let message): call.send(message)
@@ -183,6 +193,12 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
         }
         writable()
         finishIfDone()
+        guard !isOver, queue.startsTimer() else { return }
+        call.eventLoop.scheduleTask(in: hold) { [self] in
+            guard !isOver else { return }
+            send(queue.timerFired())
+            batcher.flush()
+        }
     }
 
     private func finishIfDone() {

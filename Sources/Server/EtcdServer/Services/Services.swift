@@ -51,7 +51,7 @@ struct Services {
             reads: needs.observation.reads, releases: needs.releases)
         let leases = LeaseService(
             batchers: needs.batchers, member: needs.member, status: needs.status, large: needs.large,
-            requestLimit: requestLimit)
+            requestLimit: requestLimit, electionMilliseconds: Int64(needs.configuration.electionMilliseconds))
         let maintenance = MaintenanceService(
             batchers: needs.batchers, member: needs.member, status: needs.status,
             hashes: needs.hashes, quota: needs.configuration.quotaBackendBytes, requestLimit: requestLimit,
