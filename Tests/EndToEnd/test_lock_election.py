@@ -614,8 +614,12 @@ def test_a_member_that_stops_has_taken_its_waiters_out_of_the_line(cluster_with,
     good(client.call("Lock.Lock", name=b"n", lease=1))
     waiters = [Waiting(client, ("Lock.Lock", "Election.Campaign")[lease % 2], name=b"n", lease=lease) for lease in range(2, 42)]
     reaches(member, "mvcc_watcher_total", len(waiters))
-    member.stop()
-    assert leader.ask("KV.Range", key=b"n/", range_end=b"n0").count == 1
+    with ThreadPoolExecutor(1) as threads:
+        stopped = threads.submit(member.stop)
+        assert waiters[-1].answer().code == "UNAVAILABLE"
+        # A retry must not find its old key, which would then go while it holds the lock.
+        assert leader.ask("KV.Range", key=b"n/", range_end=b"n0").count == 1
+        stopped.result()
     # It has waited for their removal, which a long link would otherwise lose.
     status = [settings.ETCDUTL_UNDER_TEST, "snapshot", "status", member.data_dir / "member/snap/db", "-w=json"]
     assert json.loads(subprocess.check_output(status))["revision"] == leader.ask("Maintenance.Status").header.revision

@@ -11,6 +11,8 @@ package final class WaitingCalls: Sendable {
     private let limit: Int
     private let count = Atomic<Int>(0)
     private let removals = Atomic<Int>(0)
+    /// Of the calls that are still owed a response.
+    private let tasks = Mutex<(last: Int, running: [Int: Task<Void, Never>])>((0, [:]))
     private let isUnderAuth: @Sendable () -> Bool
 
     package init(limit: Int = usualLimit, isUnderAuth: @escaping @Sendable () -> Bool = { false }) {
@@ -36,16 +38,25 @@ package final class WaitingCalls: Sendable {
             call.releaseRequest()
         }
         let calls = CoordinationCalls(caller: call.caller, isUnderAuth: isUnderAuth(), waiting: self)
-        let task = Task { [self] in
-            defer { if waits { leave() } }
-            do {
-                call.respond(try await body(request, calls).serializedBytes())
-            } catch {
-                call.fail(Self.status(error))
+        let task = tasks.withLock { tasks in
+            tasks.last += 1
+            let task = Task { [self, number = tasks.last] in
+                defer { if waits { leave() } }
+                do {
+                    let response: [UInt8] = try await body(request, calls).serializedBytes()
+                    if finish(number) { call.respond(response) }
+                } catch {
+                    if finish(number) { call.fail(Self.status(error)) }
+                }
             }
+            tasks.running[tasks.last] = task
+            return task
         }
         call.onCancel { _ in task.cancel() }
     }
+
+    /// False if the call has been dismissed: it may have lost its key.
+    private func finish(_ number: Int) -> Bool { tasks.withLock { $0.running.removeValue(forKey: number) != nil } }
 
     /// Counts the removal of a cancelled call's key until it has its response or times out.
     func follow(removal replies: MethodReplies) {
@@ -56,8 +67,10 @@ package final class WaitingCalls: Sendable {
         }
     }
 
-    /// Waits for those removals while they `maySucceed`. This happens once in a member's life, so looking again is simpler than being told.
-    package func finishRemovals(while maySucceed: () -> Bool) async {
+    /// Cancels all calls without a response, since their connections are about to close, and waits for the removal of their keys.
+    package func dismiss(waitingWhile maySucceed: () -> Bool) async {
+        for task in tasks.withLock({ exchange(&$0.running, with: [:]) }).values { task.cancel() }
+        // This happens at the end of a member's life, so looking again is simpler than being told.
         while removals.load(ordering: .relaxed) > 0, maySucceed(), (try? await Task.sleep(for: .milliseconds(5))) != nil
         {}
     }

@@ -313,7 +313,10 @@ public final class Server: Sendable {
 
     /// Stops listening, sends clients a GOAWAY, and waits for running calls. Calls that run longer than `limit` are cut
     /// off; a limit of zero cuts off everything.
-    public func shutdown(limit: TimeAmount = .zero) async throws {
+    public func shutdown(limit: TimeAmount = .zero) async throws { try await shutdown(limit: limit) {} }
+
+    /// - Parameter beforeClosing: runs if connections are left after `limit`, before they are closed.
+    package func shutdown(limit: TimeAmount, beforeClosing: () async -> Void) async throws {
         let loop = group.next()
         let promise = loop.makePromise(of: Void.self)
         let (listeners, sessions, others) = state.withLockedValue { state in
@@ -333,7 +336,10 @@ public final class Server: Sendable {
             }
         }
         for session in sessions { session.loop.eventLoop.execute { session.drain() } }
-        let timer = loop.scheduleTask(in: limit) { [state] in
+        let timer = loop.scheduleTask(in: limit) {}
+        promise.futureResult.whenComplete { _ in timer.cancel() }
+        if (try? await timer.futureResult.get()) != nil {
+            await beforeClosing()
             let left = state.withLockedValue { state in state.connections.map { ($0.value, state.sessions[$0.key]) } }
             for (channel, session) in left {
                 channel.eventLoop.execute {
@@ -344,6 +350,5 @@ public final class Server: Sendable {
             }
         }
         try await promise.futureResult.get()
-        timer.cancel()
     }
 }

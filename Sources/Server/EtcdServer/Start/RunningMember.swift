@@ -252,11 +252,10 @@ final class RunningMember: @unchecked Sendable {
         notice.memberStops()
         let limit = TimeAmount.milliseconds(parts.loop.core.settings.requestTimeout)
         await handOver(run.handedOver.first)
-        try? await clients.shutdown(limit: limit)
-        // The keys of those that waited for a lock would block it for as long as their leases live.
-        await waitingCalls.finishRemovals { [status = parts.status, run] in
-            status.leader.load(ordering: .relaxed) != 0 && !run.isLost
-        }
+        // A waiter's key would block its lock for as long as its lease lives. It goes before the client can retry with it elsewhere.
+        let hasLeader = { [self] in parts.status.leader.load(ordering: .relaxed) != 0 && !run.isLost }
+        try? await clients.shutdown(limit: limit) { await waitingCalls.dismiss(waitingWhile: hasLeader) }
+        await waitingCalls.dismiss(waitingWhile: hasLeader)
         await handOver(run.handedOver.last)
         await close(within: limit, isLost: run.isLost)
     }
