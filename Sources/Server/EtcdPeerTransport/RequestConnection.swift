@@ -3,7 +3,7 @@ import EtcdMembership
 import NIOCore
 import NIOHTTP1
 
-/// A connection to a member that is kept for the next request. Confined to the event loop.
+/// A connection to a member that carries one request at a time and is kept for the next. Confined to the event loop.
 final class RequestConnection: @unchecked Sendable {
     struct Question {
         var method: HTTPMethod
@@ -39,8 +39,6 @@ final class RequestConnection: @unchecked Sendable {
     private var channel: (any Channel)?
     private var url: ServiceURL?
     private var pending: Pending?
-    /// Those that were sent behind it. They fail with it, and it with them.
-    private var pipelined = CircularBuffer<Pending>()
     /// Distinguishes the current connection from abandoned ones.
     private var attempt = 0
     /// Until when the connection is kept without a request.
@@ -48,27 +46,21 @@ final class RequestConnection: @unchecked Sendable {
     private var idleTimeout = PeerTimeout.idleConnection
     /// Whether the last request failed because nothing listens at its URL.
     private(set) var wasRefused = false
-    /// Called once, when it has connected or has given that up.
-    var onDialEnd: ((_ isConnected: Bool) -> Void)?
 
     init(dialer: Dialer) {
         self.dialer = dialer
     }
 
     var isBusy: Bool { pending != nil }
-    var requestCount: Int { isBusy ? 1 + pipelined.count : 0 }
-    /// Of the oldest request.
-    var path: String? { pending?.question.path }
     var isConnected: Bool { channel?.isActive ?? false }
 
     /// Sends `question` to `url`, on the connection that there is or on a new one.
     func ask(_ question: Question, at url: ServiceURL, completion: @escaping Completion) {
-        invariant(!isBusy || isConnected && self.url == url, "requests are pipelined only on an open connection")
+        invariant(pending == nil, "a connection carries one request at a time")
         wasRefused = false
         let timer = dialer.loop.scheduleTask(in: question.timeout) { self.fail(TransportError.timedOut) }
-        let request = Pending(question: question, completion: completion, timer: timer)
-        if isBusy { pipelined.append(request) } else { pending = request }
-        if let channel, channel.isActive, self.url == url { return write(question, to: channel) }
+        pending = Pending(question: question, completion: completion, timer: timer)
+        if let channel, channel.isActive, self.url == url { return write(to: channel) }
         disconnect()
         self.url = url
         let current = attempt
@@ -81,8 +73,7 @@ final class RequestConnection: @unchecked Sendable {
             switch result {
             case .success(let channel):
                 self.channel = channel
-                self.write(question, to: channel)
-                self.onDialEnd.take()?(true)
+                self.write(to: channel)
             case .failure(let error):
                 self.wasRefused = Dialer.isRefusal(error)
                 self.fail(TransportError(dialling: url, error))
@@ -90,7 +81,8 @@ final class RequestConnection: @unchecked Sendable {
         }
     }
 
-    private func write(_ question: Question, to channel: any Channel) {
+    private func write(to channel: any Channel) {
+        guard let question = pending?.question else { return }
         var headers = question.headers
         if question.body != nil || question.method == .POST {
             headers.replaceOrAdd(name: "Content-Length", value: "\(question.body?.readableBytes ?? 0)")
@@ -99,7 +91,7 @@ final class RequestConnection: @unchecked Sendable {
         channel.write(HTTPClientRequestPart.head(head), promise: nil)
         if let body = question.body { channel.write(HTTPClientRequestPart.body(.byteBuffer(body)), promise: nil) }
         channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
-        if pipelined.isEmpty { pending?.sentAt = .now() }
+        pending?.sentAt = .now()
     }
 
     fileprivate func read(_ part: HTTPClientResponsePart, attempt: Int) {
@@ -123,13 +115,11 @@ final class RequestConnection: @unchecked Sendable {
             if head.headers.first(name: offer.name) == offer.value { idleTimeout = PeerTimeout.idleOwnConnection }
             keptUntil = .now() + idleTimeout
             if !head.isKeepAlive { disconnect() }
-            let losesPipelined = !head.isKeepAlive && !pipelined.isEmpty
             finish(
                 .success(
                     Answer(
                         status: head.status.code, headers: head.headers, body: pending.body,
                         roundTrip: pending.answeredAt - pending.sentAt)))
-            if losesPipelined { fail(TransportError.closed) }
         }
     }
 
@@ -139,18 +129,12 @@ final class RequestConnection: @unchecked Sendable {
 
     private func fail(_ error: any Error) {
         disconnect()
-        onDialEnd.take()?(false)
-        let behind = exchange(&pipelined, with: [])
         finish(.failure(error))
-        for request in behind {
-            request.timer.cancel()
-            request.completion(.failure(error))
-        }
     }
 
     private func finish(_ result: Result<Answer, any Error>) {
         guard let finished = pending else { return }
-        pending = pipelined.popFirst()
+        pending = nil
         finished.timer.cancel()
         finished.completion(result)
     }

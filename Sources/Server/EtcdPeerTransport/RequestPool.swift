@@ -3,17 +3,13 @@ import NIOCore
 
 /// The connections to one URL for requests other than Raft's traffic. Confined to the event loop.
 ///
-/// Their number follows the demand: a request takes one that is free, or a new one. etcd takes each renewal by itself, and a TLS
-/// handshake for each would overload it. So only a few are under way, and questions about leases are pipelined meanwhile.
+/// Each carries one request at a time, since Go's server would answer pipelined ones one after the other, and is kept for the next.
+/// Their number follows the demand. A request takes the first that becomes free, or a new one.
 final class RequestPool: @unchecked Sendable {
     /// How many connections are begun in one interval. A near member answers a burst on the first few before many more exist, and the
     /// handshakes for a distant one leave the event loop time for heartbeats.
     private static let dialsPerInterval = 8
     private static let dialInterval = TimeAmount.milliseconds(10)
-    /// How many handshakes are under way with a member that may take pipelined requests.
-    private static let handshakes = 8
-    /// Pipelined requests wait for each other, so a connection gets one for each such part of the time that a new one takes.
-    private static let handshakePerRequest = TimeAmount.milliseconds(5)
 
     private struct Waiting {
         var question: RequestConnection.Question
@@ -30,11 +26,6 @@ final class RequestPool: @unchecked Sendable {
     /// A queue for each path, none of them empty. They take turns, so that no crowd of other requests holds up a renewal.
     private var waiting: [CircularBuffer<Waiting>] = []
     private var dials = 0
-    private var connecting = 0
-    /// How many requests a connection may have at once.
-    private var depth = 1
-    /// Nil until the member has responded. Ours take none, and unlike etcd and proxies they send no date.
-    private var takesPipelined: Bool?
     private var interval: Scheduled<Void>?
 
     /// - Parameter limit: the maximum number of connections. Further requests wait, each for as long as its timeout.
@@ -57,29 +48,16 @@ final class RequestPool: @unchecked Sendable {
     }
 
     private func send() {
-        while let (turn, connection) = nextTurn() {
-            var queue = waiting.remove(at: turn)
+        while !waiting.isEmpty, let connection = freeConnection() {
+            var queue = waiting.removeFirst()
             let next = queue.removeFirst()
             if !queue.isEmpty { waiting.append(queue) }
             connection.ask(next.question, at: url) { [self] result in
-                if !connection.isConnected { forget(connection) } else if !connection.isBusy { idle.append(connection) }
-                if case .success(let answer) = result { takesPipelined = answer.headers.contains(name: "date") }
+                if connection.isConnected { idle.append(connection) } else { forget(connection) }
                 next.completion(result)
                 send()
             }
         }
-    }
-
-    private func nextTurn() -> (Int, RequestConnection)? {
-        guard !waiting.isEmpty else { return nil }
-        if let connection = freeConnection() { return (0, connection) }
-        guard takesPipelined == true, depth > 1 else { return nil }
-        for (turn, queue) in waiting.enumerated() {
-            guard let path = queue.first?.question.path, path.hasPrefix("/leases") else { continue }
-            let fitting = connections.values.filter { $0.requestCount < depth && $0.path == path && $0.isConnected }
-            if let connection = fitting.min(by: { $0.requestCount < $1.requestCount }) { return (turn, connection) }
-        }
-        return nil
     }
 
     private func freeConnection() -> RequestConnection? {
@@ -87,10 +65,7 @@ final class RequestPool: @unchecked Sendable {
             if connection.isConnected { return connection }
             forget(connection)
         }
-        guard connections.count < limit, dials < Self.dialsPerInterval,
-            connecting < Self.handshakes || takesPipelined == false
-        else { return nil }
-        connecting += 1
+        guard connections.count < limit, dials < Self.dialsPerInterval else { return nil }
         dials += 1
         if interval == nil {
             interval = dialer.loop.scheduleTask(in: Self.dialInterval) { [self] in
@@ -99,12 +74,6 @@ final class RequestPool: @unchecked Sendable {
             }
         }
         let connection = RequestConnection(dialer: dialer)
-        connection.onDialEnd = { [self, start = NIODeadline.now()] isConnected in
-            connecting -= 1
-            guard isConnected else { return }
-            depth = 1 + Int((NIODeadline.now() - start).nanoseconds / Self.handshakePerRequest.nanoseconds)
-            send()
-        }
         connections[ObjectIdentifier(connection)] = connection
         return connection
     }
