@@ -1,5 +1,9 @@
 """TLS between members, ours and Go's."""
 
+import contextlib
+import os
+import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -7,7 +11,7 @@ import pytest
 from harness.certificates import Authority
 from harness.cluster import GO, OURS
 from harness.secure import SecureCluster, ask, context
-from harness.waiting import wait_until
+from harness.waiting import halt, wait_until
 from test_mixed_clusters import SNAPSHOTS, snapshots
 from test_snapshots import MISSED, put_many
 
@@ -130,3 +134,25 @@ def test_a_member_shows_another_certificate_when_it_dials(secure_cluster, author
         **{"peer-client-cert-file": dialling.cert_file, "peer-client-key-file": dialling.key_file})
     cluster.leader().put("a", "1")
     assert [member.get("a") for member in cluster.members] == ["1"] * 2
+
+
+@pytest.mark.ours_only
+def test_a_busy_leader_of_etcd_gets_few_handshakes_for_many_renewals(secure_cluster):
+    cluster = secure_cluster(GO, OURS, OURS, identities=lambda number: None, peer_auto_tls=True, election_timeout=3000)
+    leader, follower, _ = cluster.members
+    cluster.move_leader(leader)
+    follower.ask("Lease.LeaseGrant", ID=1, TTL=600)
+    with contextlib.closing(follower.client.stream("Lease.LeaseKeepAlive")) as stream:
+        for _ in range(50):
+            stream.send(ID=1)
+            assert stream.next().TTL == 600
+        halt(leader.process.pid)
+        try:
+            for _ in range(600):
+                stream.send(ID=1)
+            # Enough to dial for each of them.
+            time.sleep(1)
+            assert len(os.listdir(f"/proc/{follower.process.pid}/fd")) < 100
+        finally:
+            leader.process.send_signal(signal.SIGCONT)
+        assert {stream.next().TTL for _ in range(600)} == {600}

@@ -4,7 +4,7 @@ import EtcdMemberCore
 final class KeepAliveStreams {
     typealias Reply = (MemberProcess.Reply) -> Void
     /// Hands a renewal to the member.
-    typealias Send = (@escaping Reply) -> Void
+    typealias Send = (KeepAliveStreamID, @escaping Reply) -> Void
     private typealias Queue = KeepAliveQueue<(send: Send, reply: Reply)>
 
     private struct Stream {
@@ -36,7 +36,7 @@ final class KeepAliveStreams {
             let (lease, send, reply) = streams[stream].unread.removeFirst()
             let position = streams[stream].queue.add((send, reply), for: lease)
             underWay += 1
-            send { [self] response in
+            send(UInt64(stream)) { [self] response in
                 underWay -= 1
                 respond(streams[stream].queue.finish(position, with: response), on: stream)
             }
@@ -45,13 +45,20 @@ final class KeepAliveStreams {
 
     private func respond(_ due: [Queue.Due], on stream: Int) {
         for (_, request, response, hasWaited) in due {
-            if hasWaited, case .success = response { request.send { _ in } }
+            if hasWaited, case .success = response { request.send(UInt64(stream)) { _ in } }
+            // An error ends a stream, and its clients open the next.
+            if case .failure = response { process?.send(.loop(.keepAliveEnded(UInt64(stream)))) }
             request.reply(response)
         }
         read(stream)
         guard let process, streams[stream].queue.startsTimer() else { return }
         process.later(process.keepAliveHold) { [self] in respond(streams[stream].queue.timerFired(), on: stream) }
     }
+}
+
+extension SimulatedMachine {
+    /// Every third does not, like upstream etcd.
+    var takesLeaseBatches: Bool { number % 3 != 0 }
 }
 
 extension MemberProcess {

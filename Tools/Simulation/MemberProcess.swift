@@ -211,11 +211,13 @@ final class MemberProcess {
             return reply(.success(Self.renewed(lease, ttl: renewal.ttl)))
         }
         let caller = caller(login)
-        keepAlives.renew(lease, reply: reply) { [weak self] reply in
+        keepAlives.renew(lease, reply: reply) { [weak self] stream, reply in
             guard let self, isAlive else { return reply(.failure(.stopped)) }
             let ticket = nextTicket()
             calls[ticket] = WaitingCall(reply: reply)
-            send(.loop(.renewals([Renewal(lease: lease, caller: caller, reply: .client(origin: 0, ticket: ticket))])))
+            let renewal = Renewal(
+                lease: lease, caller: caller, reply: .client(origin: 0, ticket: ticket), stream: stream)
+            send(.loop(.renewals([renewal])))
         }
     }
 

@@ -192,8 +192,7 @@ extension MemberProcess {
         switch question {
         case .lease(let question): serve(leases: [question], answer)
         case .leases(let questions):
-            // Every third machine knows no batches, like upstream etcd.
-            if machine.number % 3 == 0 { answer(.leases(nil)) } else { serve(leases: questions, answer) }
+            if machine.takesLeaseBatches { serve(leases: questions, answer) } else { answer(.leases(nil)) }
         case .condition(let query):
             ask({ .condition(query, $0) }) { [self] in answer(.condition(told($0))) }
         case .promotion(let id, _):

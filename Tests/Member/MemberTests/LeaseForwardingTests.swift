@@ -130,6 +130,46 @@ import Testing
             """)
     }
 
+    /// Each stream renews its leases at once. The leader takes no batches, and responds after `latency`.
+    @Test(arguments: [(1, 1_000), (40, 100), (500, 1)], [1, 60, 600, 5_000] as [Int64])
+    func aLeaderWithoutBatchesGetsWhatEtcdWouldSendAndSlowlyMore(load: (streams: Int, leases: Int), latency: Int64) {
+        var forwarding = held(streams: load.streams, leases: load.leases)
+        var flying: ArraySlice<(due: Int64, number: UInt64)> = []
+        var (answered, now) = (0, Int64(0))
+        while !forwarding.isEmpty {
+            let (requests, failed) = forwarding.advance(leader: .init(id: 1, term: 1), now: now)
+            flying += requests.map { (now + latency, $0.number) }
+            #expect(failed.isEmpty && flying.count <= load.streams + 8 + Int(now / 20))
+            now += latency
+            while let done = flying.popFirst() {
+                answered += forwarding.finish(done.number, answers: [.gone], now: done.due).count
+            }
+        }
+        #expect(answered == load.streams * load.leases)
+        #expect(now <= latency * Int64(load.streams == 1 ? load.leases / 8 : load.leases))
+    }
+
+    @Test func heldRenewalsEndWithTheirStreamOrGoToTheNextLeader() {
+        var forwarding = held(streams: 2, leases: 100)
+        #expect(forwarding.advance(leader: .init(id: 1, term: 1), now: 0).requests.count == 10)
+        #expect(forwarding.advance(leader: .init(id: 1, term: 1), now: 6_000).requests.isEmpty)
+        var stopping = forwarding
+        #expect(stopping.end(now: 6_000).count == 200)
+        #expect(forwarding.close(1).count == 99)
+        #expect(forwarding.advance(leader: .init(id: 2, term: 2), now: 6_000).requests.map(\.questions.count) == [101])
+    }
+
+    /// Renewals whose batch the leader has just refused.
+    private func held(streams: Int, leases: Int) -> Forwarding {
+        var forwarding = Forwarding(timeout: 7_000, resendInterval: 2_000)
+        for lease in 0..<streams * leases {
+            forwarding.add(LeaseQuestion(.renewal, Int64(lease)), on: UInt64(lease / leases), for: 0, now: 0)
+        }
+        _ = forwarding.advance(leader: .init(id: 1, term: 1), now: 0)
+        forwarding.finishUnknown(1)
+        return forwarding
+    }
+
     /// Clients ask in every millisecond, and the leader answers after `latency`.
     @Test(arguments: [2, 60, 600, 1_800] as [Int64], [1, 20])
     func aQuestionTakesAboutOneAnswerAtAnyRateAndDistance(latency: Int64, perMillisecond: Int) {

@@ -34,6 +34,9 @@ final class BadDay {
         if conditions.hasFlood { later.append(drawFlood()) }
         let leaseHolders = world.members + (random.one(in: 3) ? drawLeaseHolders() : [])
         backlog.small += leaseHolders.count * Crowd.smallEntry
+        if conditions.stallsLeader || !progress.leader.machine.takesLeaseBatches {
+            progress.bounds.leasesWithoutBatches = leaseHolders.count
+        }
         let ttl = progress.bounds.safeTTL(backlog)
         duration = max(8_000_000, 2 * ttl * 1_000_000)
         endsAt = world.simulator.now + duration
@@ -117,7 +120,7 @@ final class BadDay {
 
     private func drawLeaseHolders() -> [SimulatedMachine] {
         let machines = drawMachines()
-        return (0..<random.pick([100, 400])).map { machines[$0 % machines.count] }
+        return (0..<random.pick([100, 400, 1_200])).map { machines[$0 % machines.count] }
     }
 
     // MARK: Disturbances

@@ -19,7 +19,7 @@ final class ProgressObserver {
     }
 
     private unowned let world: World
-    let bounds: ProgressBounds
+    var bounds: ProgressBounds
     private var small = Gauge()
     private var large = Gauge()
     /// Requests without a response.

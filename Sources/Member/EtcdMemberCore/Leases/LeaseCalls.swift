@@ -22,6 +22,7 @@ struct LeaseCalls {
         case answered(Query, LeaseAnswer)
         /// Clients' renewals that this member cannot grant.
         case forward([Renewal])
+        case close(KeepAliveStreamID)
         /// A request to the leader has ended.
         case forwarded(number: UInt64, Errand.Outcome)
     }
@@ -78,8 +79,11 @@ struct LeaseCalls {
                 let client = Client.renewal(origin: origin, ticket: ticket)
                 forwarding.add(
                     LeaseQuestion(.renewal, renewal.lease), isKnown: core.applier.lessor.isKnown(renewal.lease),
-                    for: client, now: now)
+                    on: renewal.stream, for: client, now: now)
             }
+        case .close(let stream):
+            let replies = forwarding.close(stream)
+            deliver(replies, &context)
         case .forwarded(let number, .leases(nil)): forwarding.finishUnknown(number)
         case .forwarded(let number, let outcome):
             let answers: [LeaseAnswer] = if case .leases(let answers?) = outcome { answers } else { [] }
@@ -115,7 +119,7 @@ struct LeaseCalls {
 
     /// The member stops.
     mutating func end(_ context: inout LoopContext) {
-        let replies = forwarding.end()
+        let replies = forwarding.end(now: context.now)
         deliver(replies, &context)
     }
 

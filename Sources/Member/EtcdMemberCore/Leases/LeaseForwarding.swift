@@ -3,12 +3,13 @@ import EtcdInvariants
 
 /// Takes clients' questions about leases to the leader, and repeats them until one attempt is conclusive or the request times out.
 ///
-/// Questions leave in batches, several of which are under way at once; a leader that knows no batches gets each by itself. Renewals of
+/// Questions leave in batches, several of which are under way at once; a leader that knows no batches gets each by itself, through a
+/// ``RenewalWindow``. Renewals of
 /// known leases have batches of their own, since the leader answers them at once and may need a round trip for anything else. Questions for the keys
 /// of one lease share a request. The first conclusive answer wins, however late it comes and whichever attempt it belongs to.
 ///
-/// A question that waits is in exactly one place: `unsent`, `retries`, or an attempt that is not superseded. Times are in
-/// milliseconds.
+/// A question that waits is in exactly one place: `unsent`, `retries`, `window`, or an attempt that is not superseded. As in etcd,
+/// its timeout does not run while it waits for others of its stream. Times are in milliseconds.
 struct LeaseForwarding<Client> {
     struct Leader: Equatable {
         var id: UInt64
@@ -43,9 +44,16 @@ struct LeaseForwarding<Client> {
     private struct Waiting {
         var question: LeaseQuestion
         var client: Client
-        var deadline: Int64
+        var stream: KeepAliveStreamID?
         /// Whether the leader may need a linearizable read to renew it. This member may also just be behind.
         var isDoubtful: Bool
+        var deadline: Int64 = 0
+        /// Whether it counts in the window.
+        var isAdmitted = false
+
+        func reply(_ result: Result<LeaseAnswer, EtcdError>) -> Reply {
+            Reply(client: client, lease: question.lease, result: result)
+        }
     }
 
     private struct Attempt {
@@ -60,6 +68,7 @@ struct LeaseForwarding<Client> {
     private let resendInterval: Int64
     private var leader: Leader?
     private var leaderTakesBatches = true
+    private var window = RenewalWindow<Waiting>()
     /// By their numbers, which are in the order of their deadlines.
     private var waiting: [UInt64: Waiting] = [:]
     private var numbers: Range<UInt64> = 0..<0
@@ -93,10 +102,34 @@ struct LeaseForwarding<Client> {
     }
 
     /// - Parameter isKnown: whether this member has the lease.
-    mutating func add(_ question: LeaseQuestion, isKnown: Bool = true, for client: Client, now: Int64) {
-        waiting[numbers.upperBound] = Waiting(
-            question: question, client: client, deadline: now + timeout,
-            isDoubtful: !isKnown)
+    mutating func add(
+        _ question: LeaseQuestion, isKnown: Bool = true, on stream: KeepAliveStreamID? = nil, for client: Client,
+        now: Int64
+    ) {
+        enqueue(
+            Waiting(question: question, client: client, stream: stream, isDoubtful: !isKnown), isAdmitted: false,
+            now: now)
+    }
+
+    /// Fails what the window holds of a stream that has ended, lest it prolong leases long after their holder is gone.
+    mutating func close(_ stream: KeepAliveStreamID) -> [Reply] {
+        window.takeHeld(of: stream).map { $0.reply(.failure(.timeout)) }
+    }
+
+    private mutating func remove(_ number: UInt64, isAnswered: Bool, now: Int64) -> Waiting? {
+        guard let question = waiting.removeValue(forKey: number) else { return nil }
+        if question.isAdmitted, let stream = question.stream {
+            for next in window.leave(stream, isAnswered: isAnswered, now: now) {
+                enqueue(next, isAdmitted: true, now: now)
+            }
+        }
+        return question
+    }
+
+    private mutating func enqueue(_ question: Waiting, isAdmitted: Bool, now: Int64) {
+        var question = question
+        (question.deadline, question.isAdmitted) = (now + timeout, isAdmitted)
+        waiting[numbers.upperBound] = question
         unsent.append(numbers.upperBound)
         numbers = numbers.lowerBound..<numbers.upperBound + 1
     }
@@ -107,6 +140,8 @@ struct LeaseForwarding<Client> {
             self.leader = leader
             (leaderTakesBatches, reports) = (true, [:])
             for number in attempts.keys.sorted() { supersede(number) }
+            for number in numbers { waiting[number]?.isAdmitted = false }
+            for held in window.reset() { enqueue(held, isAdmitted: false, now: now) }
             retryAt = now
         }
         while let oldest = batches.first, now >= oldest.sentAt + resendInterval { supersede(oldest.number) }
@@ -114,7 +149,7 @@ struct LeaseForwarding<Client> {
             unsent += retries
             (retries, retryAt) = ([], .max)
         }
-        let expired = fail(until: now, with: leader == nil ? .noLeader : .timeout)
+        let expired = fail(until: now, now: now, with: leader == nil ? .noLeader : .timeout)
         return (leader == nil ? [] : send(now: now), expired)
     }
 
@@ -134,9 +169,8 @@ struct LeaseForwarding<Client> {
         var replies: [Reply] = []
         for (position, question) in attempt.questions.enumerated() {
             if isAnswered, answers[position].isConclusive {
-                guard let done = waiting.removeValue(forKey: question) else { continue }
-                replies.append(
-                    Reply(client: done.client, lease: done.question.lease, result: .success(answers[position])))
+                guard let done = remove(question, isAnswered: true, now: now) else { continue }
+                replies.append(done.reply(.success(answers[position])))
             } else if !attempt.isSuperseded, waiting[question] != nil {
                 if isPartial { waiting[question]?.isDoubtful = true }
                 retries.append(question)
@@ -156,7 +190,7 @@ struct LeaseForwarding<Client> {
     }
 
     /// The member stops.
-    mutating func end() -> [Reply] { fail(until: .max, with: .stopped) }
+    mutating func end(now: Int64) -> [Reply] { fail(until: .max, now: now, with: .stopped) }
 
     private mutating func supersede(_ number: UInt64) {
         guard let attempt = attempts[number], !attempt.isSuperseded else { return }
@@ -165,12 +199,12 @@ struct LeaseForwarding<Client> {
         unsent += attempt.questions
     }
 
-    private mutating func fail(until time: Int64, with error: EtcdError) -> [Reply] {
+    private mutating func fail(until time: Int64, now: Int64, with error: EtcdError) -> [Reply] {
         var replies: [Reply] = []
         while let number = numbers.first, waiting[number].map({ time >= $0.deadline }) ?? true {
             numbers.removeFirst()
-            guard let late = waiting.removeValue(forKey: number) else { continue }
-            replies.append(Reply(client: late.client, lease: late.question.lease, result: .failure(error)))
+            guard let late = remove(number, isAnswered: false, now: now) else { continue }
+            replies.append(late.reply(.failure(error)))
         }
         invariant(waiting.count <= numbers.count, "a question about a lease waits without a deadline")
         // Without a leader nothing else empties the queue.
@@ -183,6 +217,7 @@ struct LeaseForwarding<Client> {
         var requests: [Request] = []
         var (renewals, doubtful, queries): ([UInt64], [UInt64], [UInt64]) = ([], [], [])
         var forKeys: [Int64: [UInt64]] = [:]
+        if !leaderTakesBatches { unsent.sort() }
         for number in unsent {
             guard let question = waiting[number]?.question else { continue }
             guard question.kind != .keys else {
@@ -190,7 +225,7 @@ struct LeaseForwarding<Client> {
                 continue
             }
             guard leaderTakesBatches else {
-                requests.append(begin([number], isBatch: false, now: now))
+                if passesWindow(number, now: now) { requests.append(begin([number], isBatch: false, now: now)) }
                 continue
             }
             switch (question.kind, waiting[number]?.isDoubtful) {
@@ -210,6 +245,13 @@ struct LeaseForwarding<Client> {
         }
         if let oldest = batches.first { nextBatchAt = now + max(1, (now - oldest.sentAt) / Self.spacing) }
         return requests
+    }
+
+    private mutating func passesWindow(_ number: UInt64, now: Int64) -> Bool {
+        guard let question = waiting[number], !question.isAdmitted, let stream = question.stream else { return true }
+        let isAdmitted = window.admit(question, of: stream, now: now)
+        if isAdmitted { waiting[number]?.isAdmitted = true } else { waiting[number] = nil }
+        return isAdmitted
     }
 
     private mutating func beginReport(of lease: Int64, for questions: [UInt64], now: Int64) -> Request? {

@@ -18,12 +18,14 @@ package struct Renewal: Sendable {
     /// The client's user; nil while permissions are not checked.
     package var caller: Caller?
     package var reply: Reply
+    var stream: KeepAliveStreamID?
     /// When the leader got it, by its ``LeaseClock``.
     var arrival: Int64 = 0
     /// Whether the leader had no recent heartbeats then.
     var awaitsHeartbeats = false
 
-    package init(lease: Int64, caller: Caller?, reply: Reply) {
+    package init(lease: Int64, caller: Caller?, reply: Reply, stream: KeepAliveStreamID? = nil) {
+        self.stream = stream
         self.lease = lease
         self.caller = caller
         self.reply = reply

@@ -13,6 +13,8 @@ extension MemberLoop {
         indirect case request(MemberRequest)
         /// Clients renew leases.
         case renewals([Renewal])
+        /// A stream has ended with renewals unanswered.
+        case keepAliveEnded(KeepAliveStreamID)
         /// The errand with `ticket` is done, with ``Errand/Outcome/leases(_:)``.
         case leasesAnswered(ticket: UInt64, [LeaseAnswer]?)
         /// The log has these on disk, in order.

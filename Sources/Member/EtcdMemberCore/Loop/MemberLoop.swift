@@ -133,6 +133,7 @@ package final class MemberLoop {
         case .request(let request): take(request: request)
         case .reads(let batch): wait(for: .clients(batch))
         case .renewals(let batch): run { renewals.renew(batch, &$0) }
+        case .keepAliveEnded(let stream): perform(.leases(.close(stream)))
         case .leasesAnswered(let ticket, let answers): finishErrand(ticket, .leases(answers))
         case .appended(let messages):
             core.watchdog.written(messages, now: now)

@@ -13,7 +13,9 @@ extension MemberLoop.Event {
     /// Whether a stand-in takes it.
     package var isForStandIn: Bool {
         switch self {
-        case .messages, .appended, .unreachable, .gone, .connected, .proposals, .renewals, .leasesAnswered: true
+        case .messages, .appended, .unreachable, .gone, .connected, .proposals, .renewals, .keepAliveEnded,
+            .leasesAnswered:
+            true
         case .request(let request): request.isForStandIn
         case .reads, .committed, .restored, .snapshotSaved, .defragmented, .databaseRemoved,
             .snapshotReported, .versions, .removedByPeers, .decided, .snapshotCompared:

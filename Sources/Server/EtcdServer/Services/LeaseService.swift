@@ -121,6 +121,7 @@ final class LeaseService: Sendable {
 
 /// One keepalive stream.
 final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
+    let id: KeepAliveStreamID
     private let call: StreamCall
     private let batcher: RequestBatcher
     private let authority: Authority
@@ -132,6 +133,7 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     private var hasRoom: Bool { call.isWritable && queue.hasRoom(underWay: batcher.unansweredRenewals) }
 
     init(call: StreamCall, batcher: RequestBatcher, authority: Authority, hold: TimeAmount) {
+        id = batcher.nextStreamID()
         self.hold = hold
         self.call = call
         self.batcher = batcher
@@ -170,7 +172,7 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
         finishIfDone()
     }
 
-    func cancelled(_ reason: CancelReason) { isOver = true }
+    func cancelled(_ reason: CancelReason) { end() }
 
     func writable() {
         guard isPaused, !isOver, hasRoom else { return }
@@ -207,7 +209,12 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
 
     private func finish(_ status: Status) {
         guard !isOver else { return }
-        isOver = true
+        end()
         call.finish(status)
+    }
+
+    private func end() {
+        isOver = true
+        if !queue.isEmpty { batcher.abandon(self) }
     }
 }

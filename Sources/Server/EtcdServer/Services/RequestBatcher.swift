@@ -37,6 +37,7 @@ final class RequestBatcher: @unchecked Sendable {
     private var readers = Tickets<[Read]>()
     private var renewing = Tickets<(stream: LeaseKeepAliveStream, position: Int?)>()
     private(set) var unansweredRenewals = 0
+    private var keepAliveStreams: UInt64 = 0
     /// The proposals of this turn so far.
     private var proposals: [MemberLoop.Proposal] = []
     private var proposalsArrival: Int64 = 0
@@ -105,7 +106,21 @@ final class RequestBatcher: @unchecked Sendable {
     func renew(_ lease: Int64, for caller: Caller?, on stream: LeaseKeepAliveStream, position: Int?) {
         unansweredRenewals += 1
         let ticket = renewing.add((stream, position))
-        renewals.append(Renewal(lease: lease, caller: caller, reply: .client(origin: origin, ticket: ticket)))
+        renewals.append(
+            Renewal(lease: lease, caller: caller, reply: .client(origin: origin, ticket: ticket), stream: stream.id))
+    }
+
+    func nextStreamID() -> KeepAliveStreamID {
+        keepAliveStreams += 1
+        return keepAliveStreams << 16 | UInt64(origin)
+    }
+
+    /// Gives up the renewals of `stream` that have not left for the leader.
+    func abandon(_ stream: LeaseKeepAliveStream) {
+        eventLoop.execute { [self] in
+            flush()
+            needs.member.send(.loop(.keepAliveEnded(stream.id)))
+        }
     }
 
     /// Hands over this turn's requests. The member's turn may run within this call and add more.
