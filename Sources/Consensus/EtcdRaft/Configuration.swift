@@ -84,6 +84,9 @@ public struct Configuration {
     /// The maximum number of linearizable reads that a leader holds unanswered; further ones are dropped and must be
     /// retried.
     public var maximumPendingReads: Int
+    /// Whether a probe that is repeated after a heartbeat response carries its entries again, as in etcd. A member that responds to
+    /// heartbeats while its disk stalls then gets them for each one.
+    package var repeatsEntriesInProbes = true
     /// Returns a random number in `0..<bound`, to randomize election timeouts.
     public var randomNumber: (_ bound: Int) -> Int
     /// Lines below this level are not written.

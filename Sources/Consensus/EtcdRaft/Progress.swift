@@ -25,6 +25,8 @@ public struct Progress: Equatable, Sendable, CustomStringConvertible {
     public internal(set) var recentlyActive = false
     /// Whether sending waits for a response to an append or a heartbeat.
     var appendsPaused = false
+    /// The first entry of the last probe, if that is not to be sent again.
+    var probedIndex: UInt64 = 0
     public internal(set) var inflights: Inflights
     public internal(set) var isLearner: Bool
 
@@ -54,6 +56,7 @@ public struct Progress: Equatable, Sendable, CustomStringConvertible {
 
     private mutating func enter(_ state: ProgressState) {
         appendsPaused = false
+        probedIndex = 0
         pendingSnapshot = 0
         self.state = state
         inflights.reset()

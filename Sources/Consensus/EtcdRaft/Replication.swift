@@ -19,8 +19,10 @@ extension Replica {
         var previousTerm: UInt64
         do throws(LogStorageError) {
             previousTerm = try log.term(of: previous)
-            // When the window is full, only empty messages are sent: a member that lost all the others can answer them.
-            if progress.state != .replicate || !progress.inflights.isFull {
+            if progress.probedIndex == progress.next {
+                if sendIfEmpty { tracker.update(member) { $0.appendsPaused = true } }
+            } else if progress.state != .replicate || !progress.inflights.isFull {
+                // When the window is full, only empty messages are sent: a member that lost all the others can answer them.
                 entries = try log.entries(from: progress.next, maximumSize: settings.maximumMessageSize)
             }
         } catch {
@@ -37,12 +39,14 @@ extension Replica {
         if entries.isEmpty && !sendIfEmpty { return false }
         let count = entries.count
         let bytes = entries.payloadSize
+        let repeatsEntries = settings.repeatsEntriesInProbes
         let committed = log.committed
         send(
             Message(
                 type: .append, to: member, logTerm: previousTerm, index: previous, entries: entries,
                 commit: committed))
         tracker.update(member) {
+            if $0.state == .probe, count > 0, !repeatsEntries { $0.probedIndex = $0.next }
             $0.sentEntries(count, bytes: bytes)
             $0.noteSentCommit(committed)
         }

@@ -23,6 +23,7 @@ package struct MemberThresholds: Sendable {
 
     func apply(to configuration: inout EtcdRaft.Configuration) {
         configuration.maximumInflightBytes = max(inflightBytes, raft?.messageBytes ?? configuration.maximumMessageSize)
+        configuration.repeatsEntriesInProbes = false
         guard let raft else { return }
         configuration.maximumMessageSize = raft.messageBytes
         configuration.maximumCommittedSize = raft.committedBytes

@@ -57,6 +57,23 @@ struct ClusterTests {
         #expect(cluster.snapshots == (hasEntries ? 0 : 1))
     }
 
+    @Test(
+        "A probed member that responds only to heartbeats need not get the entries for each", arguments: [true, false])
+    func repeatedProbes(repeatsEntries: Bool) throws {
+        let cluster = try TestCluster(3) { $0.repeatsEntriesInProbes = repeatsEntries }
+        cluster.cutOff = [3]
+        try cluster.tick(12, [1])
+        try cluster[1].node.propose([[7]])
+        try cluster.settle()
+        for _ in 0..<3 {
+            try cluster[1].node.step(Message(type: .heartbeatResponse, to: 1, from: 3, term: 2))
+            #expect(try cluster[1].work().map(\.entries.count) == [repeatsEntries ? 2 : 0])
+        }
+        cluster.cutOff = []
+        try cluster.tick(1)
+        #expect(cluster[3].applied == [[7]])
+    }
+
     @Test("A leader without quorum steps down, the others elect another, and its lone entries are replaced")
     func partition() throws {
         let cluster = try TestCluster(3)

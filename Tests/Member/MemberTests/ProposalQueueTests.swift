@@ -226,6 +226,16 @@ import Testing
         #expect(window.size == size << 20)
     }
 
+    @Test func oneHiccupOfSeveralPeersIsOneWrite() {
+        var writes = PeerWrites()
+        let responses: [(peer: UInt64, tick: Int)] = [(2, 0), (3, 0), (2, 21), (3, 22), (3, 43)]
+        let seen = responses.compactMap { peer, tick in
+            writes.heard(Message(type: .appendResponse, to: 1, from: peer), wasAwaited: true, tick: tick)
+            return writes.takeLastWrite().map { _ in tick }
+        }
+        #expect(seen == [21, 43])
+    }
+
     /// A leader's log in milliseconds: one link, and then a disk that syncs what has arrived.
     struct World: CustomTestStringConvertible {
         var sync: Int64

@@ -17,6 +17,7 @@ struct PeerWrites {
     /// The ticks that its last write took, and whether that is news.
     private(set) var lastWrite = 0
     private var isNew = false
+    private var newsAt = Int.min
     /// The tick at which the leader last changed.
     private let start: Int
 
@@ -41,7 +42,10 @@ struct PeerWrites {
         }
         guard wasAwaited else { return }
         awaited = message.from
-        if let gap = peers[place].gap.take() { (lastWrite, isNew) = (gap, true) }
+        guard let gap = peers[place].gap.take() else { return }
+        lastWrite = gap
+        // One hiccup of several peers must not look like one slow write after another.
+        if tick - gap > newsAt { (isNew, newsAt) = (true, tick) }
     }
 
     /// The ticks that the last write took, once.
