@@ -13,20 +13,22 @@ final class KeepAliveStreams {
         var unread: [(lease: Int64, send: Send, reply: Reply)] = []
     }
 
+    static let usualCount = 5
+
+    private var limits = KeepAliveLimits()
     private weak var process: MemberProcess?
-    private var streams: [Stream]
+    private var streams: [Stream] = []
     private var underWay = 0
 
     init(of process: MemberProcess) {
         self.process = process
-        var limits = KeepAliveLimits()
         if !process.world.settings.hasLastingConditions { (limits.stream, limits.crowd) = (3, 6) }
-        streams = Array(repeating: Stream(queue: Queue(limits)), count: 5)
     }
 
     /// A lease shares its stream with the one whose ID is its negative.
     func renew(_ lease: Int64, reply: @escaping Reply, send: @escaping Send) {
-        let stream = Int(abs(lease)) % streams.count
+        let stream = Int(abs(lease)) % (process?.world.progress?.keepAliveStreams ?? Self.usualCount)
+        while streams.count <= stream { streams.append(Stream(queue: Queue(limits))) }
         streams[stream].unread.append((lease, send, reply))
         read(stream)
     }

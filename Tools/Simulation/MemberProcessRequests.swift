@@ -164,6 +164,10 @@ extension MemberProcess {
             }
             travel(from: target, to: machine) { [self] in later(0) { end(outcome) } }
         }
+        // A probe may have shown it.
+        if case .leases = question, !target.takesLeaseBatches, random.one(in: 2) {
+            return later(0) { end(.leases(nil)) }
+        }
         travel(from: machine, to: target) {
             guard let process = target.process else { return answer(.failed) }
             let call = process.openCall { answer(.failed) }

@@ -125,6 +125,8 @@ final class Peer {
     func activate() {
         guard status.activeSince == nil else { return }
         status.activeSince = NIODeadline.now().milliseconds
+        // It may be another program now.
+        status.takesLeaseBatches = nil
         prober.hurry()
         metrics.active.set(1)
         post()
@@ -178,7 +180,8 @@ final class Peer {
     /// Something arrived that is not a message, or that must not be accepted.
     func receiveFailed() { metrics.receiveFailures.add() }
 
-    func probed(_ roundTrip: Int64, drift: Int64) {
+    func probed(_ roundTrip: Int64, drift: Int64, takesLeaseBatches: Bool) {
+        status.takesLeaseBatches = takesLeaseBatches
         status.roundTripNanoseconds = roundTrip
         metrics.roundTrips.observe(nanoseconds: roundTrip)
         status.clockDriftNanoseconds = drift
@@ -219,9 +222,9 @@ enum PeerTimeout {
     static let suspiciousSilence = TimeAmount.milliseconds(2500)
     /// From one probe to the next.
     static let probe = TimeAmount.seconds(4)
-    /// How long an outgoing connection is kept without a request: less than etcd keeps it, five seconds, and less than a swift-etcd
+    /// How long an outgoing connection is kept from one request to the next: less than etcd keeps it, five seconds, and less than a swift-etcd
     /// member that has said so. A later request only has to connect again.
-    static let idleConnection = TimeAmount.seconds(3)
+    static let idleConnection = TimeAmount.milliseconds(4_800)
     static let idleOwnConnection = TimeAmount.seconds(25)
     /// How long a TLS handshake may take, as in etcd.
     static let handshake = TimeAmount.seconds(10)

@@ -71,6 +71,9 @@ package struct PeerResponse: Sendable {
         name: "keep-alive", value: "timeout=\(PeerTimeout.idleRequest.nanoseconds / 1_000_000_000)"
     )
 
+    /// In the response to a probe, so that no renewal spends round trips on finding it out.
+    static let leaseBatchesHeader = (name: "x-swift-etcd-lease-batches", value: "1")
+
     /// A response of `status`.
     package init(status: Int, headers: [(name: String, value: String)] = [], body: [UInt8] = []) {
         self.status = status

@@ -43,7 +43,9 @@ final class Prober {
             let roundTrip = answer.roundTrip.nanoseconds
             // The response was made about half a round trip ago.
             let drift = probe.unixNanoseconds - (UnixClock.nanoseconds - roundTrip / 2)
-            core.peers[id]?.probed(roundTrip, drift: drift)
+            core.peers[id]?.probed(
+                roundTrip, drift: drift,
+                takesLeaseBatches: answer.headers.contains(name: PeerResponse.leaseBatchesHeader.name))
             warn(drift, roundTrip)
         }
     }

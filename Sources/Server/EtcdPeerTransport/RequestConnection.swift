@@ -58,6 +58,7 @@ final class RequestConnection: @unchecked Sendable {
     func ask(_ question: Question, at url: ServiceURL, completion: @escaping Completion) {
         invariant(pending == nil, "a connection carries one request at a time")
         wasRefused = false
+        closeIfIdle(.now())
         let timer = dialer.loop.scheduleTask(in: question.timeout) { self.fail(TransportError.timedOut) }
         pending = Pending(question: question, completion: completion, timer: timer)
         if let channel, channel.isActive, self.url == url { return write(to: channel) }
@@ -113,7 +114,8 @@ final class RequestConnection: @unchecked Sendable {
             guard let head = pending.head else { return }
             let offer = PeerResponse.keepAliveHeader
             if head.headers.first(name: offer.name) == offer.value { idleTimeout = PeerTimeout.idleOwnConnection }
-            keptUntil = .now() + idleTimeout
+            // The next request travels as long as this one, so counting from its departure is safe at any distance.
+            keptUntil = max(pending.sentAt + idleTimeout, .now() + .nanoseconds(idleTimeout.nanoseconds / 2))
             if !head.isKeepAlive { disconnect() }
             finish(
                 .success(

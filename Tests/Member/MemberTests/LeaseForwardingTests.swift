@@ -104,6 +104,17 @@ import Testing
             """)
     }
 
+    @Test func aLateRefusalOfABatchCountsForTheLeaderThatGaveIt() throws {
+        try check(
+            """
+            0 renew 11 → batch 1 [11]
+            2000 due → batch 2 [11]
+            2100 unknown 1 → single 3 [11]
+            2200 leader 2 → batch 4 [11]
+            2300 unknown 2
+            """)
+    }
+
     @Test func theFirstAnswerWinsHoweverLate() throws {
         try check(
             """
@@ -132,26 +143,26 @@ import Testing
 
     /// Each stream renews its leases at once. The leader takes no batches, and responds after `latency`.
     @Test(arguments: [(1, 1_000), (40, 100), (500, 1)], [1, 60, 600, 5_000] as [Int64])
-    func aLeaderWithoutBatchesGetsWhatEtcdWouldSendAndSlowlyMore(load: (streams: Int, leases: Int), latency: Int64) {
+    func aLeaderWithoutBatchesGetsWhatEtcdWouldSendAndLittleMore(load: (streams: Int, leases: Int), latency: Int64) {
         var forwarding = held(streams: load.streams, leases: load.leases)
         var flying: ArraySlice<(due: Int64, number: UInt64)> = []
         var (answered, now) = (0, Int64(0))
         while !forwarding.isEmpty {
             let (requests, failed) = forwarding.advance(leader: .init(id: 1, term: 1), now: now)
             flying += requests.map { (now + latency, $0.number) }
-            #expect(failed.isEmpty && flying.count <= load.streams + 8 + Int(now / 20))
+            #expect(failed.isEmpty && flying.count <= load.streams + 16)
             now += latency
             while let done = flying.popFirst() {
                 answered += forwarding.finish(done.number, answers: [.gone], now: done.due).count
             }
         }
         #expect(answered == load.streams * load.leases)
-        #expect(now <= latency * Int64(load.streams == 1 ? load.leases / 8 : load.leases))
+        #expect(now <= latency * Int64(load.streams == 1 ? load.leases / 16 : load.leases))
     }
 
     @Test func heldRenewalsEndWithTheirStreamOrGoToTheNextLeader() {
         var forwarding = held(streams: 2, leases: 100)
-        #expect(forwarding.advance(leader: .init(id: 1, term: 1), now: 0).requests.count == 10)
+        #expect(forwarding.advance(leader: .init(id: 1, term: 1), now: 0).requests.count == 18)
         #expect(forwarding.advance(leader: .init(id: 1, term: 1), now: 6_000).requests.isEmpty)
         var stopping = forwarding
         #expect(stopping.end(now: 6_000).count == 200)

@@ -34,8 +34,12 @@ final class BadDay {
         if conditions.hasFlood { later.append(drawFlood()) }
         let leaseHolders = world.members + (random.one(in: 3) ? drawLeaseHolders() : [])
         backlog.small += leaseHolders.count * Crowd.smallEntry
+        // etcd carries many leases only on many streams.
         if conditions.stallsLeader || !progress.leader.machine.takesLeaseBatches {
-            progress.bounds.leasesWithoutBatches = leaseHolders.count
+            if leaseHolders.count > 2 * progress.keepAliveStreams, !conditions.stallsLeader {
+                progress.bounds.renewalsInTurn = 3
+            }
+            progress.keepAliveStreams = leaseHolders.count / Int(progress.bounds.renewalsInTurn) + 1
         }
         let ttl = progress.bounds.safeTTL(backlog)
         duration = max(8_000_000, 2 * ttl * 1_000_000)

@@ -28,6 +28,7 @@ struct LastingConditions {
     let longestDisturbance: Int64
     /// Whether the leader's disk stops for good at some time.
     let stallsLeader: Bool
+    let heartbeat: Int64
     /// Whether that is only the disk of its `db`.
     let sparesLog: Bool
     /// Whether that leader also loses its links to half of its followers, so that nothing is committed any more.
@@ -49,18 +50,17 @@ struct LastingConditions {
         // A flood is felt where its bytes take time.
         bandwidth = thinLink ?? (hasFlood && seed.isMultiple(of: 2) ? 200_000 : nil)
         segmentSize = !hasFlood && random.one(in: 3) ? 64 << 10 : 2 << 20
-        let electionTimeout = 10 * Self.heartbeat(suiting: roundTrip)
-        longestDisturbance = disturbances.isEmpty ? 0 : random.pick([1, 3, 6]) * electionTimeout / 2
         stallsLeader = random.one(in: 4)
+        // A distant cluster elects in bounded time only if it is tuned as the manual advises, but must keep its leader without that.
+        heartbeat =
+            roundTrip > 200_000 && (stallsLeader || roundTrip > 600_000 || random.one(in: 2)) ? roundTrip : 100_000
+        let electionTimeout = 10 * heartbeat
+        longestDisturbance = disturbances.isEmpty ? 0 : random.pick([1, 3, 6]) * electionTimeout / 2
         sparesLog = random.one(in: 3)
         sparesLeader = !stallsLeader && random.one(in: hasFlood ? 2 : 4)
         cutsLeader = stallsLeader && !sparesLog && random.one(in: 2)
     }
 
-    /// The default as long as it will do, and then the round trip, as the manual advises.
-    private static func heartbeat(suiting roundTrip: Int64) -> Int64 { roundTrip <= 200_000 ? 100_000 : roundTrip }
-
-    var heartbeat: Int64 { Self.heartbeat(suiting: roundTrip) }
     var electionTimeout: Int64 { 10 * heartbeat }
 
     /// For how long so many bytes occupy a link.

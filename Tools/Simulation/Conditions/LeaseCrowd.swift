@@ -95,7 +95,7 @@ final class LeaseCrowd: SimulatedClient {
     private func endOfLeadersRead(for lease: Int64) -> Int64? {
         let (leader, bound) = (progress.leader, progress.bounds.renewal(progress.backlog(since: progress.mark)))
         guard leader.store.blocksUntil > world.simulator.now + bound + 2 * leader.keepAliveHold, progress.stall == nil,
-            leader.core.applier.lessor.isKnown(lease)
+            leader.machine.takesLeaseBatches, leader.core.applier.lessor.isKnown(lease)
         else { return nil }
         return leader.store.blocksUntil - 1
     }

@@ -1,5 +1,4 @@
 import EtcdLease
-import EtcdMemberCore
 
 /// How long things may take under lasting conditions, in microseconds, apart from the time for which the cluster is held up.
 struct ProgressBounds {
@@ -18,8 +17,8 @@ struct ProgressBounds {
     /// The bytes that may always be on their way through the log.
     private let window: Int
     private let failoverGrace: Int64
-    /// The leases that may be renewed at a leader that takes no batches.
-    var leasesWithoutBatches = 0
+    /// How many renewals of a stream may each wait for the last, as in etcd, because the leader takes no batches.
+    var renewalsInTurn: Int64 = 1
 
     init(_ conditions: LastingConditions) {
         self.conditions = conditions
@@ -67,16 +66,7 @@ struct ProgressBounds {
     }
 
     /// A renewal is a read at the leader, and may wait an eighth of that for others to share its batch.
-    /// Without batches they take turns in a growing window, where those of one stream would each wait for the last in etcd.
-    func renewal(_ backlog: Backlog) -> Int64 {
-        let round = read(backlog) * 9 / 8 + Self.turns
-        var (time, window, done) = (round, RenewalPace.initialWindow, RenewalPace.initialWindow)
-        while done < leasesWithoutBatches {
-            window = min(2 * window, RenewalPace.initialWindow + Int(time / 1_000 / RenewalPace.growthInterval))
-            (time, done) = (time + round, done + window)
-        }
-        return time
-    }
+    func renewal(_ backlog: Backlog) -> Int64 { renewalsInTurn * (read(backlog) * 9 / 8 + Self.turns) }
 
     /// From a stall of the leader's disk until another leader has committed. A write comes within two heartbeats. Once a quorum
     /// has it, the leader gives its disk an election timeout, or four times what that took, counted in heartbeats and with a new segment.

@@ -20,6 +20,8 @@ final class ProgressObserver {
 
     private unowned let world: World
     var bounds: ProgressBounds
+    /// Those of each member.
+    var keepAliveStreams = KeepAliveStreams.usualCount
     private var small = Gauge()
     private var large = Gauge()
     /// Requests without a response.

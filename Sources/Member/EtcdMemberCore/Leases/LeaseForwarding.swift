@@ -57,6 +57,7 @@ struct LeaseForwarding<Client> {
     }
 
     private struct Attempt {
+        var leader: Leader?
         var questions: [UInt64]
         /// Set when its questions were queued again, so that its failure changes nothing.
         var isSuperseded = false
@@ -116,12 +117,10 @@ struct LeaseForwarding<Client> {
         window.takeHeld(of: stream).map { $0.reply(.failure(.timeout)) }
     }
 
-    private mutating func remove(_ number: UInt64, isAnswered: Bool, now: Int64) -> Waiting? {
+    private mutating func remove(_ number: UInt64, now: Int64) -> Waiting? {
         guard let question = waiting.removeValue(forKey: number) else { return nil }
-        if question.isAdmitted, let stream = question.stream {
-            for next in window.leave(stream, isAnswered: isAnswered, now: now) {
-                enqueue(next, isAdmitted: true, now: now)
-            }
+        if question.isAdmitted, let stream = question.stream, let next = window.leave(stream) {
+            enqueue(next, isAdmitted: true, now: now)
         }
         return question
     }
@@ -169,7 +168,7 @@ struct LeaseForwarding<Client> {
         var replies: [Reply] = []
         for (position, question) in attempt.questions.enumerated() {
             if isAnswered, answers[position].isConclusive {
-                guard let done = remove(question, isAnswered: true, now: now) else { continue }
+                guard let done = remove(question, now: now) else { continue }
                 replies.append(done.reply(.success(answers[position])))
             } else if !attempt.isSuperseded, waiting[question] != nil {
                 if isPartial { waiting[question]?.isDoubtful = true }
@@ -182,7 +181,7 @@ struct LeaseForwarding<Client> {
 
     /// The request `number` was a batch, and its receiver knows none.
     mutating func finishUnknown(_ number: UInt64) {
-        if attempts[number]?.isSuperseded == false {
+        if let attempt = attempts[number], attempt.leader == leader {
             leaderTakesBatches = false
             for batch in batches { supersede(batch.number) }
         }
@@ -203,7 +202,7 @@ struct LeaseForwarding<Client> {
         var replies: [Reply] = []
         while let number = numbers.first, waiting[number].map({ time >= $0.deadline }) ?? true {
             numbers.removeFirst()
-            guard let late = remove(number, isAnswered: false, now: now) else { continue }
+            guard let late = remove(number, now: now) else { continue }
             replies.append(late.reply(.failure(error)))
         }
         invariant(waiting.count <= numbers.count, "a question about a lease waits without a deadline")
@@ -225,7 +224,7 @@ struct LeaseForwarding<Client> {
                 continue
             }
             guard leaderTakesBatches else {
-                if passesWindow(number, now: now) { requests.append(begin([number], isBatch: false, now: now)) }
+                if passesWindow(number) { requests.append(begin([number], isBatch: false, now: now)) }
                 continue
             }
             switch (question.kind, waiting[number]?.isDoubtful) {
@@ -247,9 +246,9 @@ struct LeaseForwarding<Client> {
         return requests
     }
 
-    private mutating func passesWindow(_ number: UInt64, now: Int64) -> Bool {
+    private mutating func passesWindow(_ number: UInt64) -> Bool {
         guard let question = waiting[number], !question.isAdmitted, let stream = question.stream else { return true }
-        let isAdmitted = window.admit(question, of: stream, now: now)
+        let isAdmitted = window.admit(question, of: stream)
         if isAdmitted { waiting[number]?.isAdmitted = true } else { waiting[number] = nil }
         return isAdmitted
     }
@@ -270,7 +269,7 @@ struct LeaseForwarding<Client> {
 
     private mutating func begin(_ questions: [UInt64], isBatch: Bool, now: Int64) -> Request {
         lastAttempt += 1
-        attempts[lastAttempt] = Attempt(questions: questions)
+        attempts[lastAttempt] = Attempt(leader: leader, questions: questions)
         if isBatch { batches.append((lastAttempt, now)) }
         let deadline = questions.max().flatMap { waiting[$0]?.deadline } ?? now
         return Request(

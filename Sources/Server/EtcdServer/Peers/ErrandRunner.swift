@@ -51,6 +51,7 @@ struct ErrandRunner: Sendable {
                 LeaseInternal.request(question), urls: member.peerURLs, timeout: timeout)
             return response.flatMap { LeaseInternal.answer(in: $0, to: question) }.map { .leases([$0]) }
         case .leases(let questions):
+            if peers.statuses[member.id]?.takesLeaseBatches == false { return .leases(nil) }
             let request = LeaseBatch.request(questions, clusterID: status.clusterID)
             let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
             return response.flatMap { LeaseBatch.outcome($0, of: questions) }
