@@ -12,6 +12,7 @@ from harness.certificates import Authority
 from harness.cluster import GO, OURS
 from harness.secure import SecureCluster, ask, context
 from harness.waiting import halt, wait_until
+from test_cluster_leases import connections_to
 from test_mixed_clusters import SNAPSHOTS, snapshots
 from test_snapshots import MISSED, put_many
 
@@ -156,3 +157,6 @@ def test_a_busy_leader_of_etcd_gets_few_handshakes_for_many_renewals(secure_clus
         finally:
             leader.process.send_signal(signal.SIGCONT)
         assert {stream.next().TTL for _ in range(600)} == {600}
+        # With TLS etcd keeps idle connections for ten seconds, so the next round needs no handshakes.
+        time.sleep(5.5)
+        assert connections_to(leader.peer_port) > 16

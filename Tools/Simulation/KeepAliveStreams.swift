@@ -5,9 +5,10 @@ final class KeepAliveStreams {
     typealias Reply = (MemberProcess.Reply) -> Void
     /// Hands a renewal to the member.
     typealias Send = (KeepAliveStreamID, @escaping Reply) -> Void
-    private typealias Queue = KeepAliveQueue<(send: Send, reply: Reply)>
+    private typealias Queue = KeepAliveQueue<(id: KeepAliveStreamID, send: Send, reply: Reply)>
 
     private struct Stream {
+        var id: KeepAliveStreamID
         var queue: Queue
         /// What waits in flow control.
         var unread: [(lease: Int64, send: Send, reply: Reply)] = []
@@ -28,7 +29,7 @@ final class KeepAliveStreams {
     /// A lease shares its stream with the one whose ID is its negative.
     func renew(_ lease: Int64, reply: @escaping Reply, send: @escaping Send) {
         let stream = Int(abs(lease)) % (process?.world.progress?.keepAliveStreams ?? Self.usualCount)
-        while streams.count <= stream { streams.append(Stream(queue: Queue(limits))) }
+        while streams.count <= stream { streams.append(Stream(id: UInt64(streams.count) << 32, queue: Queue(limits))) }
         streams[stream].unread.append((lease, send, reply))
         read(stream)
     }
@@ -36,9 +37,9 @@ final class KeepAliveStreams {
     private func read(_ stream: Int) {
         while !streams[stream].unread.isEmpty, streams[stream].queue.hasRoom(underWay: underWay) {
             let (lease, send, reply) = streams[stream].unread.removeFirst()
-            let position = streams[stream].queue.add((send, reply), for: lease)
+            let position = streams[stream].queue.add((streams[stream].id, send, reply), for: lease)
             underWay += 1
-            send(UInt64(stream)) { [self] response in
+            send(streams[stream].id) { [self] response in
                 underWay -= 1
                 respond(streams[stream].queue.finish(position, with: response), on: stream)
             }
@@ -47,9 +48,12 @@ final class KeepAliveStreams {
 
     private func respond(_ due: [Queue.Due], on stream: Int) {
         for (_, request, response, hasWaited) in due {
-            if hasWaited, case .success = response { request.send(UInt64(stream)) { _ in } }
+            if hasWaited, case .success = response { request.send(request.id) { _ in } }
             // An error ends a stream, and its clients open the next.
-            if case .failure = response { process?.send(.loop(.keepAliveEnded(UInt64(stream)))) }
+            if case .failure = response, request.id == streams[stream].id {
+                streams[stream].id += 1
+                process?.send(.loop(.keepAliveEnded(request.id)))
+            }
             request.reply(response)
         }
         read(stream)

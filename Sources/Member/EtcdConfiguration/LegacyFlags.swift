@@ -10,7 +10,7 @@ extension MemberConfiguration {
             "v2-deprecation", ["not-yet", "write-only", "write-only-drop-data", "gone"], "write-only",
             "Deprecation stage of the v2 store."
         )
-        .withoutEffect("etcd 3.6 and later ignore it too")
+        .withoutEffect("etcd 3.6 and later enforce its default")
         .warning(
             "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, "
                 + "ignoring user input."),

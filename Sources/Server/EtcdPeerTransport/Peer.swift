@@ -222,10 +222,10 @@ enum PeerTimeout {
     static let suspiciousSilence = TimeAmount.milliseconds(2500)
     /// From one probe to the next.
     static let probe = TimeAmount.seconds(4)
-    /// How long an outgoing connection is kept from one request to the next: less than etcd keeps it, five seconds, and less than a swift-etcd
-    /// member that has said so. A later request only has to connect again.
-    static let idleConnection = TimeAmount.milliseconds(4_800)
-    static let idleOwnConnection = TimeAmount.seconds(25)
+    /// How long an outgoing connection is kept without a request, unless the peer closes it: less than ``idleRequest``.
+    static let idleConnection = TimeAmount.seconds(25)
+    /// The time from one request to the next in which no peer closes a connection. etcd may after five seconds.
+    static let safeReuse = TimeAmount.milliseconds(4_800)
     /// How long a TLS handshake may take, as in etcd.
     static let handshake = TimeAmount.seconds(10)
     /// How long an incoming connection may be silent between requests or within one.

@@ -45,6 +45,8 @@ package struct PeerRequest: Sendable {
     /// Names are in lower case.
     package var headers: [(name: String, value: String)]
     package var body: [UInt8]
+    /// Whether its sender repeats it after a failure, so that it may take a connection that the peer is about to close.
+    package var isRetried = false
 
     /// A request for `target`.
     package init(
@@ -65,11 +67,6 @@ package struct PeerResponse: Sendable {
     package var status: Int
     package var headers: [(name: String, value: String)]
     package var body: [UInt8]
-
-    /// Tells a swift-etcd member that it may keep the connection for longer than one to etcd.
-    package static let keepAliveHeader = (
-        name: "keep-alive", value: "timeout=\(PeerTimeout.idleRequest.nanoseconds / 1_000_000_000)"
-    )
 
     /// In the response to a probe, so that no renewal spends round trips on finding it out.
     static let leaseBatchesHeader = (name: "x-swift-etcd-lease-batches", value: "1")

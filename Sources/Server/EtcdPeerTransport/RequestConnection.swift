@@ -13,6 +13,8 @@ final class RequestConnection: @unchecked Sendable {
         /// The longest body that is taken as a response.
         var answerLimit: Int
         var timeout: TimeAmount
+        /// See ``PeerRequest/isRetried``.
+        var isRetried = false
     }
 
     struct Answer {
@@ -41,9 +43,8 @@ final class RequestConnection: @unchecked Sendable {
     private var pending: Pending?
     /// Distinguishes the current connection from abandoned ones.
     private var attempt = 0
-    /// Until when the connection is kept without a request.
-    private var keptUntil = NIODeadline.now()
-    private var idleTimeout = PeerTimeout.idleConnection
+    /// When the last answered request left. The next travels as long, so the peer sees no longer a pause than from here.
+    private var lastSentAt = NIODeadline.now()
     /// Whether the last request failed because nothing listens at its URL.
     private(set) var wasRefused = false
 
@@ -58,7 +59,7 @@ final class RequestConnection: @unchecked Sendable {
     func ask(_ question: Question, at url: ServiceURL, completion: @escaping Completion) {
         invariant(pending == nil, "a connection carries one request at a time")
         wasRefused = false
-        closeIfIdle(.now())
+        if !question.isRetried, .now() - lastSentAt > PeerTimeout.safeReuse { disconnect() }
         let timer = dialer.loop.scheduleTask(in: question.timeout) { self.fail(TransportError.timedOut) }
         pending = Pending(question: question, completion: completion, timer: timer)
         if let channel, channel.isActive, self.url == url { return write(to: channel) }
@@ -112,10 +113,7 @@ final class RequestConnection: @unchecked Sendable {
             self.pending = pending
         case .end:
             guard let head = pending.head else { return }
-            let offer = PeerResponse.keepAliveHeader
-            if head.headers.first(name: offer.name) == offer.value { idleTimeout = PeerTimeout.idleOwnConnection }
-            // The next request travels as long as this one, so counting from its departure is safe at any distance.
-            keptUntil = max(pending.sentAt + idleTimeout, .now() + .nanoseconds(idleTimeout.nanoseconds / 2))
+            lastSentAt = pending.sentAt
             if !head.isKeepAlive { disconnect() }
             finish(
                 .success(
@@ -143,7 +141,6 @@ final class RequestConnection: @unchecked Sendable {
 
     private func disconnect() {
         attempt += 1
-        idleTimeout = PeerTimeout.idleConnection
         channel?.close(promise: nil)
         channel = nil
     }
@@ -153,9 +150,9 @@ final class RequestConnection: @unchecked Sendable {
         fail(TransportError.stopped)
     }
 
-    /// Ends a connection that nothing uses, before the other side does.
+    /// Ends a connection that nothing uses.
     func closeIfIdle(_ now: NIODeadline) {
-        if pending == nil, channel != nil, now > keptUntil { disconnect() }
+        if pending == nil, channel != nil, now - lastSentAt > PeerTimeout.idleConnection { disconnect() }
     }
 }
 

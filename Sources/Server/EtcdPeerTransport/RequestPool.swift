@@ -62,7 +62,6 @@ final class RequestPool: @unchecked Sendable {
 
     private func freeConnection() -> RequestConnection? {
         while let connection = idle.popLast() {
-            connection.closeIfIdle(.now())
             if connection.isConnected { return connection }
             forget(connection)
         }

@@ -430,7 +430,7 @@ final class TransportCore: @unchecked Sendable {
         let question = RequestConnection.Question(
             method: HTTPMethod(rawValue: request.method), path: request.target, headers: headers,
             body: request.body.isEmpty ? nil : ByteBuffer(bytes: request.body), answerLimit: Self.answerLimit,
-            timeout: timeout + travelTime(to: url))
+            timeout: timeout + travelTime(to: url), isRetried: request.isRetried)
         pool.ask(question) { result in
             switch result {
             case .success(let answer):

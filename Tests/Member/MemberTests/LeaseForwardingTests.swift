@@ -166,8 +166,26 @@ import Testing
         #expect(forwarding.advance(leader: .init(id: 1, term: 1), now: 6_000).requests.isEmpty)
         var stopping = forwarding
         #expect(stopping.end(now: 6_000).count == 200)
-        #expect(forwarding.close(1).count == 99)
-        #expect(forwarding.advance(leader: .init(id: 2, term: 2), now: 6_000).requests.map(\.questions.count) == [101])
+        #expect(forwarding.close(1, now: 6_000).count == 99)
+        #expect(forwarding.advance(leader: .init(id: 2, term: 2), now: 6_000).requests.map(\.questions.count) == [100])
+    }
+
+    /// The stream ends after so many of these steps, and a last renewal of it comes after that.
+    @Test(arguments: 0...4)
+    func noRenewalOfAnEndedStreamLeaves(steps: Int) {
+        var forwarding = held(streams: 1, leases: 100)
+        let first = Forwarding.Leader(id: 1, term: 1)
+        let leaders = [first, first, nil, .init(id: 2, term: 2)]
+        for leader in leaders.prefix(steps) {
+            for request in forwarding.advance(leader: leader, now: 0).requests {
+                _ = forwarding.finish(request.number, answers: [], now: 0)
+            }
+        }
+        var failed = forwarding.close(0, now: 0).count
+        forwarding.add(LeaseQuestion(.renewal, 7), on: 0, for: 0, now: 100)
+        let (requests, replies) = forwarding.advance(leader: first, now: 100)
+        failed += replies.count
+        #expect(requests.isEmpty && failed == 101 && forwarding.isEmpty)
     }
 
     /// Renewals whose batch the leader has just refused.

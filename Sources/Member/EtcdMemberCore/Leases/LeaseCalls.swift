@@ -82,7 +82,7 @@ struct LeaseCalls {
                     on: renewal.stream, for: client, now: now)
             }
         case .close(let stream):
-            let replies = forwarding.close(stream)
+            let replies = forwarding.close(stream, now: now)
             deliver(replies, &context)
         case .forwarded(let number, .leases(nil)): forwarding.finishUnknown(number)
         case .forwarded(let number, let outcome):

@@ -70,6 +70,8 @@ struct LeaseForwarding<Client> {
     private var leader: Leader?
     private var leaderTakesBatches = true
     private var window = RenewalWindow<Waiting>()
+    private var closed: Set<KeepAliveStreamID> = []
+    private var closings: ArraySlice<(stream: KeepAliveStreamID, until: Int64)> = []
     /// By their numbers, which are in the order of their deadlines.
     private var waiting: [UInt64: Waiting] = [:]
     private var numbers: Range<UInt64> = 0..<0
@@ -112,9 +114,18 @@ struct LeaseForwarding<Client> {
             now: now)
     }
 
-    /// Fails what the window holds of a stream that has ended, lest it prolong leases long after their holder is gone.
-    mutating func close(_ stream: KeepAliveStreamID) -> [Reply] {
-        window.takeHeld(of: stream).map { $0.reply(.failure(.timeout)) }
+    /// No renewal of a stream that has ended leaves any more, lest it prolong a lease long after its holder is gone.
+    mutating func close(_ stream: KeepAliveStreamID, now: Int64) -> [Reply] {
+        while let oldest = closings.first, now >= oldest.until { closed.remove(closings.removeFirst().stream) }
+        // A renewal may wait for one timeout while this member leads, and for another here.
+        if closed.insert(stream).inserted { closings.append((stream, now + 2 * timeout)) }
+        return window.takeHeld(of: stream).map { $0.reply(.failure(.timeout)) }
+    }
+
+    private mutating func failClosed(now: Int64) -> [Reply] {
+        guard !closed.isEmpty else { return [] }
+        return unsent.filter { waiting[$0]?.stream.map(closed.contains) == true }
+            .compactMap { remove($0, now: now)?.reply(.failure(.timeout)) }
     }
 
     private mutating func remove(_ number: UInt64, now: Int64) -> Waiting? {
@@ -149,7 +160,9 @@ struct LeaseForwarding<Client> {
             (retries, retryAt) = ([], .max)
         }
         let expired = fail(until: now, now: now, with: leader == nil ? .noLeader : .timeout)
-        return (leader == nil ? [] : send(now: now), expired)
+        guard leader != nil, !unsent.isEmpty, batches.isEmpty || now >= nextBatchAt else { return ([], expired) }
+        let abandoned = failClosed(now: now)
+        return (send(now: now), expired + abandoned)
     }
 
     /// The request `number` has ended, with one answer for each of its questions or with none.
@@ -212,7 +225,6 @@ struct LeaseForwarding<Client> {
     }
 
     private mutating func send(now: Int64) -> [Request] {
-        guard !unsent.isEmpty, batches.isEmpty || now >= nextBatchAt else { return [] }
         var requests: [Request] = []
         var (renewals, doubtful, queries): ([UInt64], [UInt64], [UInt64]) = ([], [], [])
         var forKeys: [Int64: [UInt64]] = [:]

@@ -47,12 +47,14 @@ struct ErrandRunner: Sendable {
     private func ask(_ member: Member, _ question: Errand.Question, timeout: TimeAmount) async -> Errand.Outcome? {
         switch question {
         case .lease(let question):
-            let response = try? await peers.request(
-                LeaseInternal.request(question), urls: member.peerURLs, timeout: timeout)
+            var request = LeaseInternal.request(question)
+            request.isRetried = true
+            let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
             return response.flatMap { LeaseInternal.answer(in: $0, to: question) }.map { .leases([$0]) }
         case .leases(let questions):
             if peers.statuses[member.id]?.takesLeaseBatches == false { return .leases(nil) }
-            let request = LeaseBatch.request(questions, clusterID: status.clusterID)
+            var request = LeaseBatch.request(questions, clusterID: status.clusterID)
+            request.isRetried = true
             let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
             return response.flatMap { LeaseBatch.outcome($0, of: questions) }
         case .condition(let query):

@@ -57,7 +57,7 @@ enum LeaseBatch {
             writer.int64(3, granted)
         }
         return PeerResponse(
-            status: 200, headers: [("content-type", "application/protobuf"), PeerResponse.keepAliveHeader],
+            status: 200, headers: [("content-type", "application/protobuf")],
             body: writer.bytes)
     }
 
