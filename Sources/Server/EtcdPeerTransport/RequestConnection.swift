@@ -41,6 +41,7 @@ final class RequestConnection: @unchecked Sendable {
     private var channel: (any Channel)?
     private var url: ServiceURL?
     private var pending: Pending?
+    private var onConnect: (((any Error)?) -> Void)?
     /// Distinguishes the current connection from abandoned ones.
     private var attempt = 0
     /// When the last answered request left. The next travels as long, so the peer sees no longer a pause than from here.
@@ -63,7 +64,15 @@ final class RequestConnection: @unchecked Sendable {
         let timer = dialer.loop.scheduleTask(in: question.timeout) { self.fail(TransportError.timedOut) }
         pending = Pending(question: question, completion: completion, timer: timer)
         if let channel, channel.isActive, self.url == url { return write(to: channel) }
+        connect(to: url) { [self] error in
+            if error == nil, let channel { write(to: channel) }
+        }
+    }
+
+    /// Makes a new connection. `completion` gets nil, or why there is none.
+    func connect(to url: ServiceURL, completion: @escaping ((any Error)?) -> Void) {
         disconnect()
+        onConnect = completion
         self.url = url
         let current = attempt
         // A handler serves one channel, so each connection has a handler of its own that leads back here.
@@ -75,7 +84,8 @@ final class RequestConnection: @unchecked Sendable {
             switch result {
             case .success(let channel):
                 self.channel = channel
-                self.write(to: channel)
+                self.lastSentAt = .now()
+                self.onConnect.take()?(nil)
             case .failure(let error):
                 self.wasRefused = Dialer.isRefusal(error)
                 self.fail(TransportError(dialling: url, error))
@@ -129,6 +139,7 @@ final class RequestConnection: @unchecked Sendable {
 
     private func fail(_ error: any Error) {
         disconnect()
+        onConnect.take()?(error)
         finish(.failure(error))
     }
 

@@ -4,7 +4,7 @@ import NIOCore
 /// The connections to one URL for requests other than Raft's traffic. Confined to the event loop.
 ///
 /// Each carries one request at a time, since Go's server would answer pipelined ones one after the other, and is kept for the next.
-/// Their number follows the demand. A request takes the first that becomes free, or a new one.
+/// Their number follows the demand. As in Go, a request takes the first that is free, old or new, so none waits for a slow handshake in vain.
 final class RequestPool: @unchecked Sendable {
     /// How many connections are begun in one interval. A near member answers a burst on the first few before many more exist, and the
     /// handshakes for a distant one leave the event loop time for heartbeats.
@@ -25,6 +25,7 @@ final class RequestPool: @unchecked Sendable {
     private var idle: [RequestConnection] = []
     /// A queue for each path, none of them empty. They take turns, so that no crowd of other requests holds up a renewal.
     private var waiting: [CircularBuffer<Waiting>] = []
+    private var connecting = 0
     private var dials = 0
     private var interval: Scheduled<Void>?
 
@@ -48,24 +49,32 @@ final class RequestPool: @unchecked Sendable {
     }
 
     private func send() {
-        while !waiting.isEmpty, let connection = freeConnection() {
-            var queue = waiting.removeFirst()
-            let next = queue.removeFirst()
-            if !queue.isEmpty { waiting.append(queue) }
+        while !waiting.isEmpty, let connection = idle.popLast() {
+            guard connection.isConnected else {
+                forget(connection)
+                continue
+            }
+            let next = takeNext()
             connection.ask(next.question, at: url) { [self] result in
                 if connection.isConnected { idle.append(connection) } else { forget(connection) }
                 next.completion(result)
                 send()
             }
         }
+        while lacksConnections, connections.count < limit, dials < Self.dialsPerInterval { dial() }
     }
 
-    private func freeConnection() -> RequestConnection? {
-        while let connection = idle.popLast() {
-            if connection.isConnected { return connection }
-            forget(connection)
-        }
-        guard connections.count < limit, dials < Self.dialsPerInterval else { return nil }
+    private var lacksConnections: Bool { waiting.reduce(0) { $0 + $1.count } > connecting }
+
+    private func takeNext() -> Waiting {
+        var queue = waiting.removeFirst()
+        let next = queue.removeFirst()
+        if !queue.isEmpty { waiting.append(queue) }
+        return next
+    }
+
+    private func dial() {
+        connecting += 1
         dials += 1
         if interval == nil {
             interval = dialer.loop.scheduleTask(in: Self.dialInterval) { [self] in
@@ -75,7 +84,16 @@ final class RequestPool: @unchecked Sendable {
         }
         let connection = RequestConnection(dialer: dialer)
         connections[ObjectIdentifier(connection)] = connection
-        return connection
+        connection.connect(to: url) { [self] error in
+            connecting -= 1
+            if let error {
+                forget(connection)
+                if lacksConnections { takeNext().completion(.failure(error)) }
+            } else {
+                idle.append(connection)
+            }
+            send()
+        }
     }
 
     private func forget(_ connection: RequestConnection) { connections[ObjectIdentifier(connection)] = nil }
