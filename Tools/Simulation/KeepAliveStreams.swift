@@ -20,14 +20,21 @@ final class KeepAliveStreams {
     private weak var process: MemberProcess?
     private var streams: [Stream] = []
     private var underWay = 0
+    private var lastCancelled = KeepAliveStreamID.max
 
     init(of process: MemberProcess) {
         self.process = process
         if !process.world.settings.hasLastingConditions { (limits.stream, limits.crowd) = (3, 6) }
     }
 
-    /// A lease shares its stream with the one whose ID is its negative.
-    func renew(_ lease: Int64, reply: @escaping Reply, send: @escaping Send) {
+    /// A lease shares its stream with the one whose ID is its negative. A holder that `cancels` opens one, and does not wait.
+    func renew(_ lease: Int64, cancels: Bool, reply: @escaping Reply, send: @escaping Send) {
+        if cancels {
+            lastCancelled -= 1
+            send(lastCancelled, reply)
+            process?.send(.loop(.keepAliveEnded(lastCancelled)))
+            return
+        }
         let stream = Int(abs(lease)) % (process?.world.progress?.keepAliveStreams ?? Self.usualCount)
         while streams.count <= stream { streams.append(Stream(id: UInt64(streams.count) << 32, queue: Queue(limits))) }
         streams[stream].unread.append((lease, send, reply))

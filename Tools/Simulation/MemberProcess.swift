@@ -202,7 +202,7 @@ final class MemberProcess {
     }
 
     /// Renews a lease, here or at the leader.
-    func renew(_ lease: Int64, as login: Login = .root, reply: @escaping (Reply) -> Void) {
+    func renew(_ lease: Int64, as login: Login = .root, cancels: Bool = false, reply: @escaping (Reply) -> Void) {
         if makes(.renewsNothing) {
             let ttl = (try? core.applier.lessor.timeToLive(id: lease, now: now, keys: false))?.grantedTTL ?? 0
             return reply(.success(Self.renewed(lease, ttl: ttl)))
@@ -211,7 +211,7 @@ final class MemberProcess {
             return reply(.success(Self.renewed(lease, ttl: renewal.ttl)))
         }
         let caller = caller(login)
-        keepAlives.renew(lease, reply: reply) { [weak self] stream, reply in
+        keepAlives.renew(lease, cancels: cancels, reply: reply) { [weak self] stream, reply in
             guard let self, isAlive else { return reply(.failure(.stopped)) }
             let ticket = nextTicket()
             calls[ticket] = WaitingCall(reply: reply)

@@ -45,7 +45,7 @@ final class RequestConnection: @unchecked Sendable {
     /// Distinguishes the current connection from abandoned ones.
     private var attempt = 0
     /// When the last answered request left. The next travels as long, so the peer sees no longer a pause than from here.
-    private var lastSentAt = NIODeadline.now()
+    private(set) var lastSentAt = NIODeadline.now()
     /// Whether the last request failed because nothing listens at its URL.
     private(set) var wasRefused = false
 

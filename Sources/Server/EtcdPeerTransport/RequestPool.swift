@@ -54,9 +54,11 @@ final class RequestPool: @unchecked Sendable {
                 forget(connection)
                 continue
             }
-            let next = takeNext()
+            let (next, previous) = (takeNext(), connection.lastSentAt)
             connection.ask(next.question, at: url) { [self] result in
                 if connection.isConnected { idle.append(connection) } else { forget(connection) }
+                // What has ended this one may have silently ended those that were idle for longer, and the retry must not take them.
+                if case .failure = result { for other in idle where other.lastSentAt <= previous { other.close() } }
                 next.completion(result)
                 send()
             }

@@ -172,7 +172,7 @@ import Testing
 
     /// The stream ends after so many of these steps, and a last renewal of it comes after that.
     @Test(arguments: 0...4)
-    func noRenewalOfAnEndedStreamLeaves(steps: Int) {
+    func onlyAFreshRenewalOfAnEndedStreamLeaves(steps: Int) {
         var forwarding = held(streams: 1, leases: 100)
         let first = Forwarding.Leader(id: 1, term: 1)
         let leaders = [first, first, nil, .init(id: 2, term: 2)]
@@ -182,10 +182,10 @@ import Testing
             }
         }
         var failed = forwarding.close(0, now: 0).count
-        forwarding.add(LeaseQuestion(.renewal, 7), on: 0, for: 0, now: 100)
-        let (requests, replies) = forwarding.advance(leader: first, now: 100)
+        forwarding.add(LeaseQuestion(.renewal, 7), on: 0, for: 0, now: 300)
+        let (requests, replies) = forwarding.advance(leader: first, now: 500)
         failed += replies.count
-        #expect(requests.isEmpty && failed == 101 && forwarding.isEmpty)
+        #expect(requests.flatMap(\.questions).map(\.lease) == [7] && failed == 100)
     }
 
     /// Renewals whose batch the leader has just refused.

@@ -44,8 +44,12 @@ final class BadDay {
         let ttl = progress.bounds.safeTTL(backlog)
         duration = max(8_000_000, 2 * ttl * 1_000_000)
         endsAt = world.simulator.now + duration
-        crowds.append(LeaseCrowd(number: nextNumber, world: world, progress, on: leaseHolders, ttl: ttl))
-        crowds.last?.begin()
+        let holders = LeaseCrowd(number: nextNumber, world: world, progress, on: leaseHolders, ttl: ttl)
+        // A cancelled renewal gets one attempt, as in etcd.
+        holders.hasImpatientHolders =
+            conditions.disturbances.isEmpty && !conditions.stallsLeader && progress.leader.machine.takesLeaseBatches
+        crowds.append(holders)
+        holders.begin()
         // Whatever the crowds do, each member has a writer and a reader all the time.
         let steady = Crowd.Loop.closed(callers: conditions.members, pause: 2 * conditions.heartbeat)
         add(.smallWrite, steady, on: world.members, requests: .max).begin()

@@ -8,6 +8,8 @@ final class LeaseCrowd: SimulatedClient {
     private var machines: [SimulatedMachine]
     /// In seconds.
     private let ttl: Int64
+    /// Whether some cancel their stream once they have sent a renewal.
+    var hasImpatientHolders = false
     private var gone = 0
     private var renewedAt: [Int64: Int64] = [:]
     /// For how long the cluster had been held up when each lease was last asked for. A leader that is held up counts no time against it.
@@ -71,10 +73,11 @@ final class LeaseCrowd: SimulatedClient {
             isOver = true
         }
         let deadline = endOfLeadersRead(for: lease)
+        let cancels = hasImpatientHolders && holder % 8 == 1
         progress.ask(.renewal, on: machine) { process, reply in
             // One that must wait for the store, ahead of it on its stream.
             if deadline != nil { process.renew(-lease) { _ in } }
-            process.renew(lease, reply: reply)
+            process.renew(lease, cancels: cancels, reply: reply)
         } completion: { [self] reply in
             world.recorder.check(
                 world.simulator.now < deadline ?? .max, "the renewal of \(lease) has waited for the leader's store")

@@ -114,7 +114,8 @@ struct LeaseForwarding<Client> {
             now: now)
     }
 
-    /// No renewal of a stream that has ended leaves any more, lest it prolong a lease long after its holder is gone.
+    /// A renewal of a stream that has ended leaves within the pause between batches, as it would have left etcd at once, or never,
+    /// lest it prolong a lease long after its holder is gone.
     mutating func close(_ stream: KeepAliveStreamID, now: Int64) -> [Reply] {
         while let oldest = closings.first, now >= oldest.until { closed.remove(closings.removeFirst().stream) }
         // A renewal may wait for one timeout while this member leads, and for another here.
@@ -122,10 +123,20 @@ struct LeaseForwarding<Client> {
         return window.takeHeld(of: stream).map { $0.reply(.failure(.timeout)) }
     }
 
-    private mutating func failClosed(now: Int64) -> [Reply] {
-        guard !closed.isEmpty else { return [] }
-        return unsent.filter { waiting[$0]?.stream.map(closed.contains) == true }
-            .compactMap { remove($0, now: now)?.reply(.failure(.timeout)) }
+    private mutating func sendUnlessClosed(now: Int64) -> (requests: [Request], replies: [Reply]) {
+        var (replies, streams): ([Reply], [KeepAliveStreamID]) = ([], [])
+        for number in unsent where !closed.isEmpty {
+            guard let question = waiting[number], let stream = question.stream, closed.contains(stream) else {
+                continue
+            }
+            streams.append(stream)
+            guard now - (question.deadline - timeout) > resendInterval / Self.spacing,
+                let late = remove(number, now: now)
+            else { continue }
+            replies.append(late.reply(.failure(.timeout)))
+        }
+        let requests = send(now: now)
+        return (requests, replies + streams.flatMap { close($0, now: now) })
     }
 
     private mutating func remove(_ number: UInt64, now: Int64) -> Waiting? {
@@ -161,8 +172,8 @@ struct LeaseForwarding<Client> {
         }
         let expired = fail(until: now, now: now, with: leader == nil ? .noLeader : .timeout)
         guard leader != nil, !unsent.isEmpty, batches.isEmpty || now >= nextBatchAt else { return ([], expired) }
-        let abandoned = failClosed(now: now)
-        return (send(now: now), expired + abandoned)
+        let (requests, abandoned) = sendUnlessClosed(now: now)
+        return (requests, expired + abandoned)
     }
 
     /// The request `number` has ended, with one answer for each of its questions or with none.
