@@ -1,7 +1,7 @@
 /// Which swift-etcd this is, as opposed to the version of etcd that it stands in for.
 package enum Release {
     /// The release number. Packages and documents take it from the programs.
-    package static let number = "0.1.0"
+    package static let number = "0.2.0"
 
     /// The abbreviated commit of the sources, or `unknown` for a copy that has lost it.
     ///
