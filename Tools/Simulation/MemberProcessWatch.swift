@@ -191,6 +191,14 @@ extension MemberProcess {
         if !held.isEmpty { wakeWatch(at: world.simulator.now + random.delay(around: 10_000)) }
     }
 
+    private func submit(_ read: ColdRead) {
+        later(random.delay(around: 2_000)) { [self] in
+            world.recorder.note(.readForWatchers, machine.number)
+            let read = read.run()
+            if read.isUnfinished { submit(read) } else { sendToWatch(.read(read)) }
+        }
+    }
+
     private func carryOut(_ orders: WatchLoop.Orders) {
         for (id, reason) in orders.ended {
             guard let stream = watch.streams.removeValue(forKey: id) else { continue }
@@ -210,12 +218,7 @@ extension MemberProcess {
             ask(stream.requests[0], on: id)
             watch.streams[id]?.requests.removeFirst()
         }
-        for read in orders.reads {
-            later(random.delay(around: 2_000)) { [self] in
-                world.recorder.note(.readForWatchers, machine.number)
-                sendToWatch(.read(read.run()))
-            }
-        }
+        for read in orders.reads { submit(read) }
         for delivery in orders.deliveries {
             if misdelivers(delivery) { continue }
             watch.streams[delivery.stream]?.deliver(delivery)

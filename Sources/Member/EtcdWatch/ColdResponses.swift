@@ -8,35 +8,38 @@ final class ColdEvents: Sendable {
     let count: Int
     /// No less than the length of the body.
     let bytes: Int
-    private let unread: Mutex<(changes: [WatchChange], history: any WatchHistory)?>
+    private let unread: Mutex<(changes: ArraySlice<WatchChange>, history: any WatchHistory, body: [UInt8])?>
     private let encoded = Mutex<[UInt8]?>(nil)
 
     init(_ changes: [WatchChange], bytes: Int, history: any WatchHistory) {
         (count, self.bytes) = (changes.count, bytes)
-        unread = Mutex((changes, history))
+        unread = Mutex((changes[...], history, []))
     }
 
     /// Nil until they are read.
     var body: [UInt8]? { encoded.withLock { $0 } }
 
-    /// Waits for the disk. Afterwards they no longer keep a view of the store.
-    static func read(_ all: [ColdEvents]) {
-        let sources = all.map { $0.unread.withLock { $0.take() } }
-        var (unfetched, ahead) = (sources.flatMap { $0?.changes ?? [] }[...], 0)
-        for case (let events, let source?) in zip(all, sources) {
-            var body: [UInt8] = []
-            body.reserveCapacity(events.bytes)
-            for change in source.changes {
-                if ahead == 0 {
-                    // These are hints, so the newest view serves for all.
-                    sources.last??.history.fetchPrevious(of: unfetched.prefix(group))
-                    (unfetched, ahead) = (unfetched.dropFirst(group), group)
-                }
-                ahead -= 1
-                body += EventBatch.encode(change, withPrevious: true, history: source.history)
-            }
-            events.encoded.withLock { $0 = body }
+    /// Waits for the disk for one group, and returns those that are not whole yet. The others no longer keep a view of the store.
+    static func readGroup(of all: ArraySlice<ColdEvents>) -> ArraySlice<ColdEvents> {
+        let sources = all.prefix(group).compactMap {
+            $0.unread.withLock { $0.map { (changes: $0.changes.prefix(group), history: $0.history) } }
         }
+        // These are hints, so the newest view serves for all.
+        sources.last?.history.fetchPrevious(of: sources.flatMap(\.changes).prefix(group))
+        var room = group
+        return all.drop { room > 0 && $0.read(&room) }
+    }
+
+    /// Encodes as many as there is `room` for. Returns whether that were all.
+    private func read(_ room: inout Int) -> Bool {
+        guard var source = unread.withLock({ $0.take() }) else { return true }
+        source.body.reserveCapacity(bytes)
+        while room > 0, let change = source.changes.popFirst() {
+            room -= 1
+            source.body += EventBatch.encode(change, withPrevious: true, history: source.history)
+        }
+        if source.changes.isEmpty { encoded.withLock { $0 = source.body } } else { unread.withLock { $0 = source } }
+        return source.changes.isEmpty
     }
 }
 
@@ -58,7 +61,9 @@ struct ColdResponses {
 
     mutating func drainReads() -> [ColdRead] {
         guard !due.isEmpty else { return [] }
-        return exchange(&due, with: []).map { ColdRead(work: .events($0, unread.updateValue([], forKey: $0) ?? [])) }
+        return exchange(&due, with: []).map {
+            ColdRead(work: .events($0, unread.updateValue([], forKey: $0)?[...] ?? []))
+        }
     }
 
     mutating func finishRead(for stream: WatchStreamID) {
@@ -72,7 +77,9 @@ struct ColdResponses {
         var released: [WatchDelivery] = []
         if exchange(&hasNewBodies, with: false) {
             let streams = waiting.compactMap { $0.value.first?.cold?.body == nil ? nil : $0.key }
-            released = streams.sorted { $0.rawValue < $1.rawValue }.flatMap { waiting.removeValue(forKey: $0) ?? [] }
+            released = streams.sorted { $0.rawValue < $1.rawValue }.flatMap {
+                waiting.removeValue(forKey: $0)?[...] ?? []
+            }
         }
         var ready: [WatchDelivery] = []
         for var delivery in released + new {

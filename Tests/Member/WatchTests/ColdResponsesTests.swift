@@ -2,6 +2,14 @@ import Testing
 
 @testable import EtcdWatch
 
+extension ColdRead {
+    func runToEnd() -> ColdRead {
+        var read = run()
+        while read.isUnfinished { read = read.run() }
+        return read
+    }
+}
+
 @Suite struct ColdResponsesTests {
     private struct NoHistory: WatchHistory {
         let currentRevision: Int64 = 1
@@ -29,7 +37,7 @@ import Testing
 
     private mutating func pass(_ new: WatchDelivery..., after reads: [ColdRead] = []) -> [Int64] {
         for read in reads {
-            _ = read.run()
+            _ = read.runToEnd()
             responses.finishRead(for: WatchStreamID(1))
         }
         return responses.pass(new).map(\.watchID)
@@ -45,6 +53,21 @@ import Testing
         #expect(pass(response(15), after: reads) == [11, 12, 13])
         reads = responses.drainReads()
         #expect(pass(response(16), after: reads) == [14, 15, 16])
+    }
+
+    @Test(arguments: [[100], [1, 31, 16, 52], Array(repeating: 1, count: 100)])
+    mutating func aReadGivesUpItsThreadAfterSixteenEvents(counts: [Int]) throws {
+        let changes = (0..<100).map { (key: UInt8) in
+            WatchChange(isDelete: true, isCreate: false, key: [key], encodedKeyValue: [key], revision: 2, sub: 0)
+        }
+        let all = counts.map { ColdEvents(Array(changes.prefix($0)), bytes: 0, history: NoHistory()) }
+        for events in all { responses.read(events, for: WatchStreamID(1)) }
+        let reads = responses.drainReads()
+        var (read, turns) = (try #require(reads.first), 0)
+        while read.isUnfinished { (read, turns) = (read.run(), turns + 1) }
+        #expect(turns == 7)
+        let encoded = changes.map { EventBatch.encode($0, withPrevious: true, history: NoHistory()) }
+        for events in all { #expect(events.body == Array(encoded.prefix(events.count).joined())) }
     }
 
     @Test mutating func streamsWithTheSameEventsTakeOneThread() {

@@ -11,7 +11,7 @@ extension WatchHub {
 
     /// The output, after its reads from the disk.
     func drainCompleted() -> [WatchDelivery] {
-        for read in cold.drainReads() { finish(read.run()) }
+        for read in cold.drainReads() { finish(read.runToEnd()) }
         return drainOutput()
     }
 }
@@ -53,7 +53,7 @@ extension WatchHub {
 
     private func settle(_ hub: WatchHub) throws {
         while true {
-            for read in hub.drainReads() { hub.finish(read.run()) }
+            for read in hub.drainReads() { hub.finish(read.runToEnd()) }
             guard let history = hub.follow(store), hub.needsCatchUp else { return }
             try hub.catchUpStep(history: history, byteBudget: 300)
         }

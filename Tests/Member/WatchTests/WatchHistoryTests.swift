@@ -43,7 +43,7 @@ import Testing
         for _ in 0..<2 { #expect(try hub.catchUpStep(history: history) == false) }
         let reads = hub.drainReads()
         #expect(reads.count == 1 && !hub.needsCatchUp && hub.drainOutput().isEmpty)
-        for read in reads { hub.finish(read.run()) }
+        for read in reads { hub.finish(read.runToEnd()) }
         #expect(hub.needsCatchUp)
         try hub.catchUpStep(history: history)
         #expect(hub.drainOutput().map(\.eventCount) == [1] && hub.slowWatcherCount == 0)

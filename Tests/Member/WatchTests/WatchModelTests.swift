@@ -120,7 +120,7 @@ private struct WatchSchedule {
     }
 
     private func finishReads() {
-        for read in hub.drainReads() { hub.finish(read.run()) }
+        for read in hub.drainReads() { hub.finish(read.runToEnd()) }
     }
 
     private mutating func change(revisions: Int, posted: Bool) {

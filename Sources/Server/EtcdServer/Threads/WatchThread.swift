@@ -241,10 +241,16 @@ final class WatchThread: Sendable {
             thread.metrics.store.watchers.set(loop.watcherCount)
             thread.metrics.store.watchStreams.set(loop.streamCount)
             thread.metrics.store.slowWatchers.set(loop.slowWatcherCount)
-            for read in orders.reads {
-                thread.readers.submit { [thread] isStopped in if !isStopped { thread.send(.read(read.run())) } }
-            }
+            for read in orders.reads { Self.submit(read, for: thread) }
             if !orders.deliveries.isEmpty { deliver(orders.deliveries) }
+        }
+
+        private static func submit(_ read: ColdRead, for thread: WatchThread) {
+            thread.readers.submit { isStopped in
+                guard !isStopped else { return }
+                let read = read.run()
+                if read.isUnfinished { submit(read, for: thread) } else { thread.send(.read(read)) }
+            }
         }
 
         /// Hands the responses over, once for each event loop.
