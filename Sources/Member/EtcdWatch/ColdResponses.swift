@@ -44,31 +44,44 @@ final class ColdEvents: Sendable {
 }
 
 /// Keeps each stream's responses in order while some wait for the disk, and lets other streams pass. They count against their
-/// stream's limit meanwhile. A stream has one read at a time, so that it cannot take all threads.
+/// stream's limit meanwhile. Events queue by their audience, so a stream waits only behind events that it gets itself, and a crowd
+/// with the same events takes one thread.
 struct ColdResponses {
-    /// For each stream with a read that is due or under way, the events for its next one.
-    private var unread: [WatchStreamID: [ColdEvents]] = [:]
-    private var due: [WatchStreamID] = []
+    /// A hash of the streams that get some events. A collision only joins two queues.
+    typealias Audience = UInt64
+
+    /// Those since the last ``drainReads()``, whose audiences may still grow.
+    private var fresh: [ColdEvents] = []
+    private var streams: [ObjectIdentifier: Set<WatchStreamID>] = [:]
+    /// For each audience with a read that is due or under way, the events for its next one.
+    private var unread: [Audience: [ColdEvents]] = [:]
+    private var due: [Audience] = []
     /// Each begins with a response that waits for its body.
     private var waiting: [WatchStreamID: [WatchDelivery]] = [:]
     private var hasNewBodies = false
 
-    /// New `events` are read on the account of the first stream that gets them, whether its client reads or not.
+    /// `events` are read whether the stream's client reads or not.
     mutating func read(_ events: ColdEvents, for stream: WatchStreamID) {
-        if unread[stream] == nil { due.append(stream) }
-        unread[stream, default: []].append(events)
+        if streams[ObjectIdentifier(events)] == nil { fresh.append(events) }
+        streams[ObjectIdentifier(events), default: []].insert(stream)
     }
 
     mutating func drainReads() -> [ColdRead] {
+        for events in exchange(&fresh, with: []) {
+            let ids = streams.removeValue(forKey: ObjectIdentifier(events))?.map(\.rawValue).sorted() ?? []
+            let audience: Audience = ids.reduce(1) { $0 &* 0x9E37_79B9_7F4A_7C15 &+ $1 }
+            if unread[audience] == nil { due.append(audience) }
+            unread[audience, default: []].append(events)
+        }
         guard !due.isEmpty else { return [] }
         return exchange(&due, with: []).map {
             ColdRead(work: .events($0, unread.updateValue([], forKey: $0)?[...] ?? []))
         }
     }
 
-    mutating func finishRead(for stream: WatchStreamID) {
+    mutating func finishRead(for audience: Audience) {
         hasNewBodies = true
-        if unread[stream]?.isEmpty == false { due.append(stream) } else { unread[stream] = nil }
+        if unread[audience]?.isEmpty == false { due.append(audience) } else { unread[audience] = nil }
     }
 
     /// Takes the hub's next responses, and returns those to send now.

@@ -172,18 +172,16 @@ struct EventBatch {
     }
 
     /// The watcher's events, if some need a pair that was left on the disk.
-    mutating func coldEvents(of slot: Int32, in table: WatcherTable, history: any WatchHistory) -> (
-        events: ColdEvents, isNew: Bool
-    )? {
+    mutating func coldEvents(of slot: Int32, in table: WatcherTable, history: any WatchHistory) -> ColdEvents? {
         guard hasColdEvents, table[slot].traits.contains(.previousKeyValue)
         else { return nil }
         collectEvents(of: slot, in: table)
         return selectedColdEvents(history: history)
     }
 
-    mutating func selectedColdEvents(history: any WatchHistory) -> (events: ColdEvents, isNew: Bool)? {
+    mutating func selectedColdEvents(history: any WatchHistory) -> ColdEvents? {
         guard scratch.contains(where: { events[Int($0)].coldCount != nil }) else { return nil }
-        if let shared = cold[scratch] { return (shared, false) }
+        if let shared = cold[scratch] { return shared }
         var bytes = 0
         let changes = scratch.map { number in
             let event = events[Int(number)]
@@ -193,7 +191,7 @@ struct EventBatch {
         }
         let made = ColdEvents(changes, bytes: bytes, history: history)
         cold[scratch] = made
-        return (made, true)
+        return made
     }
 
     /// The pair that an event has replaced, which is read from the store once.

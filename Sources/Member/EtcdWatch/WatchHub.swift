@@ -224,10 +224,10 @@ package final class WatchHub {
                 beginResponse(slot, revision: revision, history: history)
                 continue
             }
-            if let (events, isNew) = batch.coldEvents(of: slot, in: table, history: history),
+            if let events = batch.coldEvents(of: slot, in: table, history: history),
                 let id = streams[Int(stream)].id
             {
-                if isNew { cold.read(events, for: id) }
+                cold.read(events, for: id)
                 let delivery = WatchDelivery(
                     stream: id, watchID: watchID, eventCount: events.count, head: lastHead.bytes, body: [],
                     hasWholeEvents: true, cold: events, coldBytes: events.bytes)

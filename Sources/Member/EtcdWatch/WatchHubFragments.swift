@@ -13,8 +13,8 @@ extension WatchHub {
             var delivery = WatchDelivery(
                 stream: id, watchID: table[slot].watchID, eventCount: count,
                 head: fragmentHead(slot, headerRevision: revision, isLast: rest < 0), body: [])
-            if withPrevious, let (events, isNew) = batch.selectedColdEvents(history: history) {
-                if isNew { cold.read(events, for: id) }
+            if withPrevious, let events = batch.selectedColdEvents(history: history) {
+                cold.read(events, for: id)
                 (delivery.cold, delivery.coldBytes) = (events, events.bytes)
             } else {
                 delivery.body = batch.selectedFragment(withPrevious: withPrevious, history: history)

@@ -29,16 +29,15 @@ extension ColdRead {
             stream: WatchStreamID(UInt64(number / 10)), watchID: number, eventCount: 0, head: [], body: [], cold: cold)
     }
 
-    private mutating func coldEvents() -> ColdEvents {
+    private mutating func coldEvents(for streams: [UInt64] = [1]) -> ColdEvents {
         let events = ColdEvents([], bytes: 0, history: NoHistory())
-        responses.read(events, for: WatchStreamID(1))
+        for stream in streams { responses.read(events, for: WatchStreamID(stream)) }
         return events
     }
 
     private mutating func pass(_ new: WatchDelivery..., after reads: [ColdRead] = []) -> [Int64] {
         for read in reads {
-            _ = read.runToEnd()
-            responses.finishRead(for: WatchStreamID(1))
+            if case .events(let audience, _) = read.runToEnd().work { responses.finishRead(for: audience) }
         }
         return responses.pass(new).map(\.watchID)
     }
@@ -70,8 +69,16 @@ extension ColdRead {
         for events in all { #expect(events.body == Array(encoded.prefix(events.count).joined())) }
     }
 
+    @Test mutating func sharedEventsDoNotWaitBehindAnotherStreamsOwn() {
+        let (own, shared) = (coldEvents(), coldEvents(for: [1, 2]))
+        #expect(pass(response(10, own), response(11, shared), response(20, shared)) == [])
+        let reads = responses.drainReads()
+        #expect(pass(after: Array(reads.dropFirst())) == [20])
+        #expect(pass(after: Array(reads.prefix(1))) == [10, 11])
+    }
+
     @Test mutating func streamsWithTheSameEventsTakeOneThread() {
-        let shared = coldEvents()
+        let shared = coldEvents(for: [1, 2, 3, 4])
         #expect(pass(response(10, shared), response(20, shared), response(30, shared)) == [])
         let reads = responses.drainReads()
         #expect(reads.count == 1)
