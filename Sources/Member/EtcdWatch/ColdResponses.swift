@@ -44,11 +44,11 @@ final class ColdEvents: Sendable {
 }
 
 /// Keeps each stream's responses in order while some wait for the disk, and lets other streams pass. They count against their
-/// stream's limit meanwhile. Events queue by their audience, so a stream waits only behind events that it gets itself, and a crowd
-/// with the same events takes one thread.
+/// stream's limit meanwhile. Events queue by their audience, so a crowd with the same events takes one thread. Each read is on
+/// the account of one of its streams, which has one at a time: no stream waits for the end of a read that it has no part in.
 struct ColdResponses {
-    /// A hash of the streams that get some events. A collision only joins two queues.
-    typealias Audience = UInt64
+    /// The streams that get some events, in order.
+    private typealias Audience = [WatchStreamID]
 
     /// Those since the last ``drainReads()``, whose audiences may still grow.
     private var fresh: [ColdEvents] = []
@@ -56,6 +56,9 @@ struct ColdResponses {
     /// For each audience with a read that is due or under way, the events for its next one.
     private var unread: [Audience: [ColdEvents]] = [:]
     private var due: [Audience] = []
+    /// The audience of the read that is on each stream's account.
+    private var reading: [WatchStreamID: Audience] = [:]
+    private var hasFinishedRead = false
     /// Each begins with a response that waits for its body.
     private var waiting: [WatchStreamID: [WatchDelivery]] = [:]
     private var hasNewBodies = false
@@ -67,20 +70,28 @@ struct ColdResponses {
     }
 
     mutating func drainReads() -> [ColdRead] {
+        guard exchange(&hasFinishedRead, with: false) || !fresh.isEmpty else { return [] }
         for events in exchange(&fresh, with: []) {
-            let ids = streams.removeValue(forKey: ObjectIdentifier(events))?.map(\.rawValue).sorted() ?? []
-            let audience: Audience = ids.reduce(1) { $0 &* 0x9E37_79B9_7F4A_7C15 &+ $1 }
+            let audience =
+                streams.removeValue(forKey: ObjectIdentifier(events))?.sorted { $0.rawValue < $1.rawValue } ?? []
             if unread[audience] == nil { due.append(audience) }
             unread[audience, default: []].append(events)
         }
-        guard !due.isEmpty else { return [] }
-        return exchange(&due, with: []).map {
-            ColdRead(work: .events($0, unread.updateValue([], forKey: $0)?[...] ?? []))
+        var reads: [ColdRead] = []
+        for audience in exchange(&due, with: []) {
+            if let free = audience.first(where: { reading[$0] == nil }) {
+                reading[free] = audience
+                reads.append(ColdRead(work: .events(free, unread.updateValue([], forKey: audience)?[...] ?? [])))
+            } else {
+                due.append(audience)
+            }
         }
+        return reads
     }
 
-    mutating func finishRead(for audience: Audience) {
-        hasNewBodies = true
+    mutating func finishRead(for stream: WatchStreamID) {
+        guard let audience = reading.removeValue(forKey: stream) else { return }
+        (hasNewBodies, hasFinishedRead) = (true, true)
         if unread[audience]?.isEmpty == false { due.append(audience) } else { unread[audience] = nil }
     }
 

@@ -25,7 +25,7 @@ extension WatchHub {
 
     package func finish(_ read: ColdRead) {
         switch read.work {
-        case .events(let audience, _): cold.finishRead(for: audience)
+        case .events(let stream, _): cold.finishRead(for: stream)
         case .history(let scan, _, _):
             if let place = scans.firstIndex(where: { $0.index == scan.index }) { scans[place].fetch = .done }
         case .fragment(let id, _):

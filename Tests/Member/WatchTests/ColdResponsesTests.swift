@@ -37,7 +37,7 @@ extension ColdRead {
 
     private mutating func pass(_ new: WatchDelivery..., after reads: [ColdRead] = []) -> [Int64] {
         for read in reads {
-            if case .events(let audience, _) = read.runToEnd().work { responses.finishRead(for: audience) }
+            if case .events(let stream, _) = read.runToEnd().work { responses.finishRead(for: stream) }
         }
         return responses.pass(new).map(\.watchID)
     }
@@ -75,6 +75,15 @@ extension ColdRead {
         let reads = responses.drainReads()
         #expect(pass(after: Array(reads.dropFirst())) == [20])
         #expect(pass(after: Array(reads.prefix(1))) == [10, 11])
+    }
+
+    @Test mutating func overlappingStreamsHaveOneReadEach() {
+        let all = (1..<32).map { (bits: UInt64) in coldEvents(for: (0..<5).filter { bits >> $0 & 1 == 1 }) }
+        while case let reads = responses.drainReads(), !reads.isEmpty {
+            #expect(reads.count <= 5)
+            _ = pass(after: reads)
+        }
+        #expect(all.allSatisfy { $0.body != nil })
     }
 
     @Test mutating func streamsWithTheSameEventsTakeOneThread() {

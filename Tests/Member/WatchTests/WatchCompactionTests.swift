@@ -11,7 +11,7 @@ extension WatchHub {
 
     /// The output, after its reads from the disk.
     func drainCompleted() -> [WatchDelivery] {
-        for read in cold.drainReads() { finish(read.runToEnd()) }
+        while case let reads = cold.drainReads(), !reads.isEmpty { for read in reads { finish(read.runToEnd()) } }
         return drainOutput()
     }
 }
