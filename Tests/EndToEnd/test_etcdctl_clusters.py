@@ -97,20 +97,11 @@ def test_members_move_leave_and_join(cluster):
 
     # A new one starts by what `member add` prints.
     new = cluster._make(other.kind)
-    wait_connected_to(cluster, other)
+    wait_connected(cluster)
     printed = ask(other, "member", "add", new.name, f"--peer-urls={new.peer_url}")
     start_as_told(cluster, printed, new)
     assert ask(new, "get", "key", "--print-value-only") == "after\n"
     assert ask(new, "endpoint", "health", "--cluster").count("is healthy") == 3
-
-
-def wait_connected_to(cluster: Cluster, member) -> None:
-    """A new leader accepts additions once its connections are some seconds old."""
-    def accepted() -> bool:
-        taken = Session(member).quiet("member", "add", "x", f"--peer-urls={member.peer_url}").errors
-        return "Peer URLs already exists" in taken
-
-    wait_until(accepted, "the members to be connected", 40, interval=0.25)
 
 
 def test_one_member_of_three_is_left(cluster):

@@ -29,7 +29,12 @@ def wait_connected(cluster: Cluster) -> None:
 
 def refusal_of_taken_url(cluster: Cluster, member: ClusterMember) -> str:
     """An addition that is always refused: by the strict check, or by the check that follows it."""
-    return member.call("Cluster.MemberAdd", peerURLs=[cluster.members[0].peer_url]).details
+    refusal = member.call("Cluster.MemberAdd", peerURLs=[cluster.members[0].peer_url]).details
+    if "already exists" in refusal:
+        # This refusal went through the log. A genuine leader drops the next change until its Raft has seen this one applied, and
+        # it confirms a linearizable read only after that.
+        member.call("KV.Range", key=b"\0")
+    return refusal
 
 
 def wait_answers(member: ClusterMember) -> None:
