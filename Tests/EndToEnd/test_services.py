@@ -172,10 +172,13 @@ def test_an_instance_follows_its_check(start, member, directory, kind):
     stop = serve()
     try:
         follower.says(f"added, web, one, 127.0.0.1:{port}, healthy, 1")
+        # The registrar reports a change once it has the response, and abandons that call if its check turns first.
+        register.says(": registered")
         flag.unlink()
         if kind == "tcp":
             stop()
         follower.says("removed, web, one")
+        register.says(": deregistered")
         register.says(f"check failed: {reason}")
         flag.touch()
         if kind == "tcp":
