@@ -13,10 +13,11 @@ public final class IncomingDatabase: @unchecked Sendable {
     public let temporaryPath: String
     /// The bytes so far.
     public private(set) var size = 0
-    /// The bytes that are on stable storage.
-    private var synchronized = 0
-    /// A disk that has to sync gigabytes at once stalls every other log on it for seconds.
-    private static let bytesPerSync = 1 << 20
+    /// The bytes that the disk has been asked to write.
+    private var started = 0
+    /// The disk is asked to write so much at a time, since a sync of gigabytes stalls every other log on it. Nothing waits for
+    /// that, or a slow disk would cost its latency for each piece.
+    private static let pieceSize = 1 << 20
 
     private let path: String
     private let directory: SnapshotDirectory
@@ -38,10 +39,9 @@ public final class IncomingDatabase: @unchecked Sendable {
     public func append(_ bytes: UnsafeRawBufferPointer) throws(SnapshotError) {
         try onSnapshotDisk { () throws(DiskError) in try file.write(bytes, at: size) }
         size += bytes.count
-        if size - synchronized >= Self.bytesPerSync {
-            try onSnapshotDisk { () throws(DiskError) in try file.synchronize() }
-            synchronized = size
-        }
+        let whole = size - size % Self.pieceSize
+        file.startWriting(started..<whole)
+        started = whole
     }
 
     /// Gives the file its name; it is durable when this returns.

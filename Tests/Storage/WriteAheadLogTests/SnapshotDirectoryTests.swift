@@ -1,6 +1,7 @@
 import EtcdDisk
 import EtcdRaftMessages
 import EtcdWriteAheadLog
+import Synchronization
 import TestSupport
 import Testing
 
@@ -117,6 +118,21 @@ import Testing
                 #expect(found.snapshot == snapshot(2) || (!isSaved && found.snapshot == snapshot(1)))
             }
         }
+    }
+
+    @Test func aReceivedDatabaseWaitsForTheDiskNoMoreOftenForBeingLarge() throws {
+        let waits = try [1, 20].map { mebibytes in
+            let stalls = Mutex(0)
+            let disk = MemoryDisk { stall in stalls.withLock { $0 += stall.operation.contains("sync") ? 1 : 0 } }
+            try disk.createDirectory("received")
+            disk.faults.stallsPerThousand = 1_000
+            let incoming = try SnapshotDirectory(disk: disk, path: "received").receiveDatabase(index: 5, serial: 1)
+            let bytes = [UInt8](repeating: 7, count: 1 << 20)
+            for _ in 0..<mebibytes { try bytes.withUnsafeBytes { try incoming.append($0) } }
+            try incoming.keep()
+            return stalls.withLock { $0 }
+        }
+        #expect(waits == [2, 2])
     }
 
     /// The log may record a leader's snapshot as soon as its database is kept, so name and bytes must be durable by then.
