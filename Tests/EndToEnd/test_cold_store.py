@@ -282,3 +282,30 @@ def test_lists_whose_beginning_is_cached_hold_up_no_other(cold, method, fields):
         disk.slow_down(0, 0)
     assert reads < 40
     assert not any(isinstance(one.result(), Failure) for one in lists)
+
+
+@pytest.mark.parametrize("receiver", ["client", "member"])
+def test_a_snapshot_reads_an_aged_file_in_large_pieces(directory, receiver):
+    cluster = Cluster(directory, [OURS], snapshot_count=20, snapshot_catchup_entries=1)
+    with slow_reads.mounted(directory / "disk") as disk, contextlib.closing(cluster):
+        member, dice = cluster.members[0], random.Random(1)
+        member.data_dir = directory / "disk/data"
+        member.options["wal-dir"] = str(directory / "wal")
+        cluster.start()
+        # New leaves go into the holes that compactions leave, so the tree's order is no longer the file's.
+        for numbers in (range(4000), *(dice.sample(range(4000), 800) for _ in range(10))):
+            puts = [{"request_put": {"key": b"%d" % number, "value": 2 * VALUE}} for number in numbers]
+            for first in range(0, len(puts), 100):
+                member.ask("KV.Txn", success=puts[first:first + 100])
+            compaction(member)
+        file = member.data_dir / "member/snap/db"
+        slow_reads.uncache(member.process.pid, file)
+        disk.slow_down(0, 0)
+
+        if receiver == "client":
+            member.ask("Maintenance.Snapshot")
+        else:
+            cluster.add(OURS)
+            wait_until(lambda: "sent database snapshot" in member.log(), "the snapshot")
+
+        assert 0 < disk.reads < file.stat().st_size / (32 << 10)

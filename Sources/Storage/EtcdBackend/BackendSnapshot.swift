@@ -1,5 +1,6 @@
 import EtcdBolt
 import EtcdChecksum
+import EtcdDisk
 import Synchronization
 
 /// The whole file as of one commit, readable from any thread. It pins the file's pages until it is released.
@@ -12,6 +13,9 @@ public final class BackendSnapshot: Sendable {
         let run: Check
         let backend: Backend
     }
+
+    /// One read of ``cache()``: little enough that the log does not wait long for the disk.
+    private static let chunkSize = 256 << 10
 
     private let file: FileView
     private let pending: Mutex<PendingCheck?>
@@ -27,9 +31,20 @@ public final class BackendSnapshot: Sendable {
         pending.withLock { pending in
             defer { pending = nil }
             guard let check = pending, file.damage.first == nil else { return }
+            cache()
             do { try check.run(check.backend) } catch { file.damage.note(error) }
         }
         if let damage = file.damage.first { throw .corrupt(path: "the database is damaged", what: damage) }
+    }
+
+    /// Reads the file from beginning to end. A check follows the trees, and would fetch an aged file one leaf at a time.
+    private func cache() {
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: min(size, Self.chunkSize), alignment: 1)
+        defer { buffer.deallocate() }
+        for offset in stride(from: 0, to: size, by: Self.chunkSize) {
+            // The check reports what cannot be read, unless that is a free page.
+            guard (try? file.transaction.diskFile.read(into: buffer, at: offset)) != nil else { return }
+        }
     }
 
     /// The image's length in bytes.
