@@ -37,7 +37,7 @@ package final class RemoteCall {
         case broken
     }
 
-    package let observer: any CallObserver
+    package var observer: any CallObserver
     /// Set before the observer is notified of the end.
     package internal(set) var ending = Ending.status
     /// Whether the connection's metadata go with it. It is the same for all calls of a method.

@@ -153,6 +153,9 @@ final class ClientProgram: @unchecked Sendable {
             recorder.note(.readAnswered, -number)
         } catch {
             failed("read", since: began, error)
+            recorder.check(
+                Task.isCancelled || !cluster.isSteady(since: began, members: 3, despiteSlowDisks: true),
+                "c\(number)'s read fails in a cluster that is only slow: \(error)")
             throw error
         }
     }

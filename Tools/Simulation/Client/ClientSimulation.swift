@@ -4,6 +4,8 @@ package final class ClientSimulation {
         case member, cut, cutOfNewConnection, forgottenConnection, goAway, election, permissions, compaction, latency
         /// Users and roles change all the time, as while a script sets them up.
         case provisioning
+        /// All disks are slow alike.
+        case slowDisks
     }
 
     /// In microseconds: how long there is trouble, and then none.
@@ -32,7 +34,7 @@ package final class ClientSimulation {
         let isMild = random.one(in: 2)
         victim = isMild ? random.pick(cluster.members) : nil
         kinds =
-            [random.one(in: 8) ? .latency : .member]
+            [random.one(in: 4) ? random.pick([.latency, .slowDisks]) : .member]
             + Fault.allCases.filter { random.below(3) > 0 && !(isMild && $0 == .election) }
         self.random = random
     }
@@ -113,6 +115,11 @@ package final class ClientSimulation {
             guard cluster.latency == 0, random.one(in: 3) else { return }
             cluster.setLatency(random.within(100_000...700_000))
             simulator.after(random.within(2_000_000...12_000_000)) { [cluster] in cluster.setLatency(0) }
+        case .slowDisks:
+            guard cluster.commitTime == 0, random.one(in: 3) else { return }
+            cluster.setCommitTime(random.within(1_000_000...4_000_000))
+            let end = min(simulator.now + random.within(5_000_000...25_000_000), Self.troubleTime)
+            simulator.at(end) { [cluster] in cluster.setCommitTime(0) }
         case .election: cluster.elect()
         case .permissions: cluster.changePermissions()
         case .provisioning: provision(until: simulator.now + random.within(100_000...1_000_000))

@@ -37,6 +37,9 @@ final class ModelCluster {
     /// What every byte takes longer than usual, and since when that has been nothing.
     private(set) var latency: Int64 = 0
     private var fastSince = Int64.min / 2
+    /// What a write or a linearizable read takes longer than usual at every member, and since when that has been nothing.
+    private(set) var commitTime: Int64 = 0
+    private var briskSince = Int64.min / 2
     /// The tokens before this one are ahead of the log, since a restore.
     private var firstKnownToken = 0
     var lastLease: Int64 = 0
@@ -104,6 +107,8 @@ final class ModelCluster {
 
     func setLatency(_ new: Int64) { (latency, fastSince) = (new, new > 0 ? .max : now) }
 
+    func setCommitTime(_ new: Int64) { (commitTime, briskSince) = (new, new > 0 ? .max : now) }
+
     // MARK: The leader
 
     func elect() {
@@ -122,10 +127,13 @@ final class ModelCluster {
     }
 
     /// Whether a quorum has had a leader since `time`, and the clients have had time before that to connect to it.
-    func isSteady(since time: Int64, members count: Int = 2, despiteLatency: Bool = false) -> Bool {
+    func isSteady(
+        since time: Int64, members count: Int = 2, despiteLatency: Bool = false, despiteSlowDisks: Bool = false
+    ) -> Bool {
         // The longest pause of a link, or its connect timeout, and the pause between probes.
         let settled = time - 7_000_000
         return hasLeader && calmSince <= settled && (despiteLatency || fastSince <= settled)
+            && (despiteSlowDisks || briskSince <= settled)
             && members.count { !$0.isLearner && $0.soundSince <= settled } >= count
     }
 

@@ -164,7 +164,7 @@ final class ModelMember {
             return when(hasLeader: !writes) { call.finish(error) }
         }
         let store = cluster.store
-        simulator.after(cluster.random.delay(around: 2_000)) { [self] in
+        simulator.after(cluster.commitTime + cluster.random.delay(around: 2_000)) { [self] in
             if !hasLeader { simulator.after(7_000_000) { [self] in when(hasLeader: false) { call.finish(.timeout) } } }
             when(hasLeader: true) { [self] in
                 guard store === cluster.store else { return call.finish(.timeout) }

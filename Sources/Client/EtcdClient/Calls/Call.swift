@@ -36,7 +36,9 @@ final class Call: CallObserver, @unchecked Sendable {
     private let engine: Engine
     private var plan: RetryPlan
     private var caller: Caller?
-    private var attempt: (remote: RemoteCall, carrier: Carrier, began: NIODeadline)?
+    private var attempt: Attempt?
+    /// At most one for each link.
+    private var earlier: [EarlierAttempt] = []
     /// Why the last attempt failed.
     private var failure: EtcdMessages.EtcdError?
     private var reply: [UInt8]?
@@ -92,7 +94,7 @@ final class Call: CallObserver, @unchecked Sendable {
         }
         isWaiting = false
         let remote = RemoteCall(observer: self, carriesMetadata: needsToken)
-        attempt = (remote, carrier, now)
+        attempt = Attempt(remote: remote, carrier: carrier, began: now)
         carrier.connection.open(remote, path: path, extra: fields)
         carrier.connection.send(request, on: remote, isLast: !staysOpen)
         if isPaused { carrier.connection.pause(remote) }
@@ -103,21 +105,22 @@ final class Call: CallObserver, @unchecked Sendable {
     func received(_ message: [UInt8]) {
         guard let streaming else {
             reply = message
-            guard staysOpen, let (remote, carrier, _) = attempt else { return }
+            guard staysOpen, let attempt else { return }
             finished(.succeeded)
-            carrier.connection.cancel(remote)
-            return carrier.connection.flush()
+            return attempt.cancel()
         }
         hasStreamed = true
+        cancelEarlier()
         streaming(message)
     }
 
     func finished(_ outcome: CallOutcome) {
-        guard let (remote, carrier, began) = attempt.take() else { return }
+        guard let ended = attempt.take() else { return }
+        let (remote, carrier) = (ended.remote, ended.carrier)
         switch outcome {
         case .succeeded:
             carrier.link.served(on: carrier.connection)
-            carrier.link.succeeded(since: began)
+            carrier.link.succeeded(since: ended.began)
             tour?.visited.insert(carrier.link.endpoint)
             if let reply = streaming == nil ? reply : [] { return end(.success(reply)) }
             plan.abandoned()
@@ -146,9 +149,8 @@ final class Call: CallObserver, @unchecked Sendable {
 
     /// Triggers a probe of the member if the response is late.
     func checkPace(_ now: NIODeadline) {
-        guard let (_, carrier, began) = attempt, !hasStreamed, now - began >= carrier.link.responseTimeout else {
-            return
-        }
+        guard let attempt, !hasStreamed, now - attempt.began >= attempt.carrier.link.responseTimeout else { return }
+        let carrier = attempt.carrier
         carrier.link.isSlow(on: carrier.connection)
         if plan.isRepeatable { carrier.link.checkReads() }
     }
@@ -157,18 +159,59 @@ final class Call: CallObserver, @unchecked Sendable {
     var shouldMove: Bool { plan.isRepeatable && !hasStreamed && attempt?.carrier.isUnhealthy == true }
 
     func move() {
-        guard shouldMove, let link = attempt?.carrier.link else { return }
-        abandon()
+        guard shouldMove, let stuck = attempt else { return }
+        let link = stuck.carrier.link
+        if reply == nil, !earlier.contains(where: { $0.attempt.carrier.link === link }) {
+            earlier.append(EarlierAttempt(stuck, of: self))
+            attempt = nil
+            plan.abandoned()
+        } else {
+            abandon()
+        }
         send(avoiding: link)
+    }
+
+    /// Whether the end of an earlier attempt is the call's, and not a failure of that member or connection.
+    func isDecided(by outcome: CallOutcome, _ ending: RemoteCall.Ending) -> Bool {
+        if case .succeeded = outcome { return true }
+        guard case .failed(let error) = outcome else { return false }
+        var plan = plan
+        return error.withKnownCode.code != .unavailable
+            && plan.next(after: outcome, ending, endpoints: engine.endpointCount) == .fail
+    }
+
+    /// Makes an earlier attempt the only one, since it has responded first.
+    func resume(with first: EarlierAttempt, _ deliver: () -> Void) {
+        drop(first)
+        if let attempt { earlier.append(EarlierAttempt(attempt, of: self)) }
+        attempt = first.attempt
+        (reply, isWaiting) = (nil, false)
+        cancelEarlier(before: deliver)
+        if isPaused { pause() }
+    }
+
+    func drop(_ old: EarlierAttempt) {
+        old.attempt.remote.observer = self
+        earlier.removeAll { $0 === old }
+    }
+
+    /// A flush may close a connection and so move calls, which must not happen before `work`.
+    private func cancelEarlier(before work: () -> Void = {}) {
+        let cancelled = earlier
+        for old in cancelled {
+            drop(old)
+            old.attempt.carrier.connection.cancel(old.attempt.remote)
+        }
+        work()
+        for old in cancelled { old.attempt.carrier.connection.flush() }
     }
 
     /// Cancels the current attempt, on the server too.
     private func abandon() {
-        guard let (remote, carrier, _) = attempt.take() else { return }
+        guard let abandoned = attempt.take() else { return }
         plan.abandoned()
         reply = nil
-        carrier.connection.cancel(remote)
-        carrier.connection.flush()
+        abandoned.cancel()
     }
 
     // MARK: Streamed responses
@@ -181,9 +224,9 @@ final class Call: CallObserver, @unchecked Sendable {
 
     func resume() {
         isPaused = false
-        guard let (remote, carrier, _) = attempt else { return }
-        carrier.connection.resume(remote)
-        carrier.connection.flush()
+        guard let attempt else { return }
+        attempt.carrier.connection.resume(attempt.remote)
+        attempt.carrier.connection.flush()
     }
 
     // MARK: Completion
@@ -224,6 +267,7 @@ final class Call: CallObserver, @unchecked Sendable {
         guard let caller = caller.take() else { return }
         isWaiting = false
         (streaming, arriving) = (nil, nil)
+        cancelEarlier()
         engine.calls.remove(self)
         switch caller {
         case .task(let continuation): continuation.resume(with: result)

@@ -1,0 +1,36 @@
+internal import EtcdRPCClient
+internal import NIOCore
+
+/// One sending of a ``Call``.
+struct Attempt {
+    let remote: RemoteCall
+    let carrier: Carrier
+    let began: NIODeadline
+
+    /// Cancels it, on the server too.
+    func cancel() {
+        carrier.connection.cancel(remote)
+        carrier.connection.flush()
+    }
+}
+
+/// An attempt that its call has moved away from. It stays open and its response counts, since the next member may be just as slow.
+final class EarlierAttempt: CallObserver {
+    let attempt: Attempt
+    private let call: Call
+
+    init(_ attempt: Attempt, of call: Call) {
+        self.attempt = attempt
+        self.call = call
+        attempt.remote.observer = self
+    }
+
+    func receiving(length: Int) { call.receiving(length: length) }
+
+    func received(_ message: [UInt8]) { call.resume(with: self) { call.received(message) } }
+
+    func finished(_ outcome: CallOutcome) {
+        guard call.isDecided(by: outcome, attempt.remote.ending) else { return call.drop(self) }
+        call.resume(with: self) { call.finished(outcome) }
+    }
+}
