@@ -7,6 +7,9 @@ struct Attempt {
     let carrier: Carrier
     let began: NIODeadline
 
+    /// Whether its response is arriving. Another attempt would only compete for the bandwidth.
+    var isResponding: Bool { remote.receivedBytes > 0 && carrier.isAlive }
+
     /// Cancels it, on the server too.
     func cancel() {
         carrier.connection.cancel(remote)
@@ -25,7 +28,9 @@ final class EarlierAttempt: CallObserver {
         attempt.remote.observer = self
     }
 
-    func receiving(length: Int) { call.receiving(length: length) }
+    func receiving(length: Int) {
+        if attempt.isResponding { call.resume(with: self) { call.receiving(length: length) } }
+    }
 
     func received(_ message: [UInt8]) { call.resume(with: self) { call.received(message) } }
 

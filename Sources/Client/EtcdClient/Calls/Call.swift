@@ -100,7 +100,7 @@ final class Call: CallObserver, @unchecked Sendable {
         if isPaused { carrier.connection.pause(remote) }
     }
 
-    func receiving(length: Int) { arriving?(length) }
+    func receiving(length: Int) { cancelEarlier { arriving?(length) } }
 
     func received(_ message: [UInt8]) {
         guard let streaming else {
@@ -156,7 +156,10 @@ final class Call: CallObserver, @unchecked Sendable {
     }
 
     /// Whether it is stuck and may be retried elsewhere.
-    var shouldMove: Bool { plan.isRepeatable && !hasStreamed && attempt?.carrier.isUnhealthy == true }
+    var shouldMove: Bool {
+        guard let attempt, plan.isRepeatable, !hasStreamed else { return false }
+        return attempt.carrier.isUnhealthy && !attempt.isResponding
+    }
 
     func move() {
         guard shouldMove, let stuck = attempt else { return }

@@ -95,6 +95,10 @@ final class Engine: @unchecked Sendable {
     var hasGoodLink: Bool { balancer.hasGoodLink }
     var hasBriskLink: Bool { balancer.links.contains(where: \.isBrisk) }
 
+    func hasLink(readingWithin time: TimeAmount) -> Bool {
+        balancer.links.contains { $0.isUsable && $0.standing <= .slow && $0.readDelay < time }
+    }
+
     /// Replaces the endpoints, keeping the links to those that remain.
     func use(_ endpoints: [Endpoint]) {
         guard !isClosed, !endpoints.isEmpty else { return }
@@ -230,6 +234,9 @@ struct Carrier {
 
     /// Whether calls and streams that can move should go elsewhere.
     var isUnhealthy: Bool { (connection as? Connection)?.isUnhealthy ?? false }
+
+    /// Whether bytes still flow, whatever else is wrong with the member.
+    var isAlive: Bool { !isUnhealthy || (connection as? Connection)?.isOnlyDoubted == true }
 
     var recoveries: Int { (connection as? Connection)?.recoveries ?? 0 }
 

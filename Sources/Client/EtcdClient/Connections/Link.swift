@@ -58,6 +58,8 @@ final class Link {
     /// The pending read that shows whether the member keeps up, and when the last one started.
     private var read: (probe: ReadProbe, token: Int, timer: ScheduledWork?)?
     private var lastRead = NIODeadline.distantPast
+    /// What the last such read took. That counts until the next would have begun and taken as long, had the member stayed slow.
+    private var pastRead = (took: TimeAmount.zero, until: NIODeadline.distantPast)
     private var probeBackoff = Backoff(longest: maximumPause)
     private var lastProbe = NIODeadline.distantPast
     /// Whether a second probe has confirmed a long timeout.
@@ -356,6 +358,8 @@ final class Link {
         else { return }
         lastRead = surroundings.now
         let probe = ReadProbe(key, over: connection, engine: engine) { [self] in
+            let took: TimeAmount = surroundings.now - lastRead
+            pastRead = (took, surroundings.now + took + ReadProbe.timeout)
             endRead()
             probeIfDoubted()
         }
@@ -376,10 +380,19 @@ final class Link {
         }
     }
 
+    /// How long its linearizable reads are known to take; zero unless one was late.
+    var readDelay: TimeAmount {
+        let now = surroundings.now
+        let pending: TimeAmount = now - (read?.probe.began ?? now)
+        return max(pending, now <= pastRead.until ? pastRead.took : .zero)
+    }
+
     /// An error if the member has responded to a probe sent at `time` but not to a much older read, which rules out the
-    /// network as the cause.
+    /// network as the cause, and if another is more than twice as quick. Among members that are slow alike, moving only adds load.
     private func lag(knownAt time: NIODeadline) -> EtcdMessages.EtcdError? {
-        guard let read, time - read.probe.began >= ReadProbe.timeout else { return nil }
+        guard let read else { return nil }
+        let waited: TimeAmount = time - read.probe.began
+        guard waited >= ReadProbe.timeout, engine.hasLink(readingWithin: waited.scaled(by: 0.5)) else { return nil }
         return EtcdMessages.EtcdError(.unavailable, "the member lags behind the cluster")
     }
 
