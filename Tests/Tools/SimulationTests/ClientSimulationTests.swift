@@ -12,4 +12,26 @@ import Testing
             #expect(report.happenings[kind] != nil, "\(kind)")
         }
     }
+
+    @Test func theFirstCallsOfAClientAreSpreadOverItsMembers() throws {
+        var clusters = 0
+        for seed in 1...200 as ClosedRange<UInt64> {
+            let simulator = Simulator(seed: seed, recorder: Recorder(trace: nil))
+            defer { simulator.end() }
+            let cluster = ModelCluster(simulator)
+            let isPlain = cluster.members.allSatisfy { $0.wrongAddressRefuses == nil && $0.callsOfProxy == nil }
+            guard isPlain, cluster.tokenLife == nil else { continue }
+            cluster.setLatency(20_000)
+            cluster.setCommitTime(1_000_000)
+            let program = try ClientProgram(SimulatedSurroundings(1, cluster), ClientProgram.Ledger())
+            for _ in 0..<30 { Task(executorPreference: program.surroundings) { try? await program.etcd.get("key") } }
+            simulator.run(until: 450_000)
+            let reads = cluster.members.prefix(3).map { $0.connections.flatMap(\.calls).count { $0.method == .range } }
+            #expect(reads == [10, 10, 10], "seed \(seed)")
+            program.end()
+            simulator.run(until: 20_000_000)
+            clusters += 1
+        }
+        #expect(clusters > 0)
+    }
 }

@@ -35,6 +35,8 @@ final class CallList {
         calls.filter(isMeant).sorted { $0.serial < $1.serial }
     }
 
+    var waitingCount: Int { calls.count(where: \.isWaiting) }
+
     /// Sends the waiting calls, and with `canMove` moves the stuck ones.
     func goOn(canMove: Bool) {
         for call in each(where: { $0.isWaiting || (canMove && $0.shouldMove) }) {

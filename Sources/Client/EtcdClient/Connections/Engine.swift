@@ -30,6 +30,8 @@ final class Engine: @unchecked Sendable {
     /// Links to former endpoints that are finishing their calls.
     private var retired: [Link] = []
     private var hadGoodLink = false
+    /// When the first links were begun, until the calls that waited for them have left; and when they leave at the latest.
+    private var start: (time: NIODeadline, release: ScheduledWork?)?
     private var streams: [LastingStream] = []
     private var synchronization: ScheduledWork?
     /// Whether ``linksChanged()`` is running, and whether it has to run again.
@@ -108,6 +110,7 @@ final class Engine: @unchecked Sendable {
             links.append(old.first { $0.endpoint == endpoint } ?? Link(endpoint, engine: self))
         }
         balancer.links = links
+        if old.isEmpty { start = (surroundings.now, nil) }
         for link in old where !endpoints.contains(link.endpoint) {
             link.retire()
             retired.append(link)
@@ -158,12 +161,28 @@ final class Engine: @unchecked Sendable {
             let hasLostLast = hadGoodLink && !hasGoodLink
             hadGoodLink = hasGoodLink
             if hasLostLast { for link in balancer.links where link.connection == nil { link.hurry() } }
-            calls.goOn(canMove: hasGoodLink)
+            if !awaitsMoreLinks() { calls.goOn(canMove: hasGoodLink) }
             for stream in streams { stream.goOn(canMove: hasGoodLink) }
         }
         change.isHandled = false
         publishState()
         flush()
+    }
+
+    /// Several calls that wait for the first link would all go to that one. They wait for the others, at most as long again.
+    private func awaitsMoreLinks() -> Bool {
+        guard let (time, release) = start, hasUsableLink else { return false }
+        guard calls.waitingCount > 1, balancer.links.contains(where: { $0.standing == .untried && $0.failure == nil })
+        else {
+            start.take()?.release?.cancel()
+            return false
+        }
+        guard release == nil else { return true }
+        start?.release = after(surroundings.now - time) { [self] in
+            start = nil
+            linksChanged()
+        }
+        return true
     }
 
     private func publishState() {
@@ -215,6 +234,7 @@ final class Engine: @unchecked Sendable {
         guard !isClosed else { return }
         isClosed = true
         synchronization.take()?.cancel()
+        start.take()?.release?.cancel()
         calls.close()
         watches.close()
         leases.close()
