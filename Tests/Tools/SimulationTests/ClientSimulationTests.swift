@@ -27,7 +27,8 @@ import Testing
             for _ in 0..<30 { Task(executorPreference: program.surroundings) { try? await program.etcd.get("key") } }
             simulator.run(until: 450_000)
             let reads = cluster.members.prefix(3).map { $0.connections.flatMap(\.calls).count { $0.method == .range } }
-            #expect(reads == [10, 10, 10], "seed \(seed)")
+            // Now and then the model refuses a stream, and that call goes to the next member.
+            #expect(reads.allSatisfy { abs($0 - 10) <= 2 }, "seed \(seed): \(reads)")
             program.end()
             simulator.run(until: 20_000_000)
             clusters += 1
