@@ -14,6 +14,39 @@ import Testing
     }
 
     @Test func theFirstCallsOfAClientAreSpreadOverItsMembers() throws {
+        try withPlainClusters { seed, simulator, cluster, program in
+            cluster.setLatency(20_000)
+            cluster.setCommitTime(1_000_000)
+            for _ in 0..<30 { Task(executorPreference: program.surroundings) { try? await program.etcd.get("key") } }
+            simulator.run(until: 450_000)
+            let reads = cluster.members.prefix(3).map { pendingReads(at: $0).count }
+            // Now and then the model refuses a stream, and that call goes to the next member.
+            #expect(reads.allSatisfy { abs($0 - 10) <= 2 }, "seed \(seed): \(reads)")
+        }
+    }
+
+    @Test func membersThatAreSlowAlikeGetEachReadAboutOnce() throws {
+        try withPlainClusters { seed, simulator, cluster, program in
+            cluster.setCommitTime(2_500_000)
+            let reads = 300
+            // Kept, so that no address is used again.
+            var arrived: [ObjectIdentifier: ModelCall] = [:]
+            for step in 1...Int64(reads) {
+                Task(executorPreference: program.surroundings) { try? await program.etcd.get("key") }
+                simulator.run(until: step * 100_000)
+                for call in cluster.members.flatMap(pendingReads) { arrived[ObjectIdentifier(call)] = call }
+            }
+            // The rest are probes, and the reads that moved before the other members were known to be slow too.
+            #expect((reads...reads * 5 / 4).contains(arrived.count), "seed \(seed)")
+        }
+    }
+
+    private func pendingReads(at member: ModelMember) -> [ModelCall] {
+        member.connections.flatMap(\.calls).filter { $0.method == .range }
+    }
+
+    /// Runs `body` with a new client of each drawn cluster that has no proxy, no wrong address and no auth.
+    private func withPlainClusters(_ body: (UInt64, Simulator, ModelCluster, ClientProgram) -> Void) throws {
         var clusters = 0
         for seed in 1...200 as ClosedRange<UInt64> {
             let simulator = Simulator(seed: seed, recorder: Recorder(trace: nil))
@@ -21,16 +54,10 @@ import Testing
             let cluster = ModelCluster(simulator)
             let isPlain = cluster.members.allSatisfy { $0.wrongAddressRefuses == nil && $0.callsOfProxy == nil }
             guard isPlain, cluster.tokenLife == nil else { continue }
-            cluster.setLatency(20_000)
-            cluster.setCommitTime(1_000_000)
             let program = try ClientProgram(SimulatedSurroundings(1, cluster), ClientProgram.Ledger())
-            for _ in 0..<30 { Task(executorPreference: program.surroundings) { try? await program.etcd.get("key") } }
-            simulator.run(until: 450_000)
-            let reads = cluster.members.prefix(3).map { $0.connections.flatMap(\.calls).count { $0.method == .range } }
-            // Now and then the model refuses a stream, and that call goes to the next member.
-            #expect(reads.allSatisfy { abs($0 - 10) <= 2 }, "seed \(seed): \(reads)")
+            body(seed, simulator, cluster, program)
             program.end()
-            simulator.run(until: 20_000_000)
+            simulator.run(until: simulator.now + 20_000_000)
             clusters += 1
         }
         #expect(clusters > 0)
