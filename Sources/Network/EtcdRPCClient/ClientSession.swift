@@ -39,7 +39,7 @@ package final class ClientSession {
     private var unopenedCount = 0
     var nextStream: Int32 = 1
     /// The server's limit of concurrent streams.
-    var maximumCalls = Limit.firstCalls
+    package internal(set) var maximumCalls = Limit.firstCalls
     /// The send window of the connection, and the initial one of a new stream.
     var window = 65_535
     var firstWindow = 65_535

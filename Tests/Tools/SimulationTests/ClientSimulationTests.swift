@@ -41,12 +41,26 @@ import Testing
         }
     }
 
+    /// The second client's connect timeout is shorter than the handshake.
+    @Test(arguments: [1, 2]) func theFirstWriteToFarMembersLeavesAfterOneRoundTrip(client: Int) throws {
+        try withPlainClusters(client: client) { seed, simulator, cluster, program in
+            cluster.setLatency(600_000)
+            cluster.setCommitTime(1_000_000)
+            Task(executorPreference: program.surroundings) { try? await program.etcd.put("key", "value") }
+            simulator.run(until: (program.logsIn ? 5 : 3) * 600_000 + 200_000)
+            let calls = cluster.members.flatMap(\.connections).flatMap(\.calls)
+            #expect(calls.count { $0.method == .put } == 1, "seed \(seed)")
+        }
+    }
+
     private func pendingReads(at member: ModelMember) -> [ModelCall] {
         member.connections.flatMap(\.calls).filter { $0.method == .range }
     }
 
     /// Runs `body` with a new client of each drawn cluster that has no proxy, no wrong address and no auth.
-    private func withPlainClusters(_ body: (UInt64, Simulator, ModelCluster, ClientProgram) -> Void) throws {
+    private func withPlainClusters(client: Int = 1, _ body: (UInt64, Simulator, ModelCluster, ClientProgram) -> Void)
+        throws
+    {
         var clusters = 0
         for seed in 1...200 as ClosedRange<UInt64> {
             let simulator = Simulator(seed: seed, recorder: Recorder(trace: nil))
@@ -54,7 +68,7 @@ import Testing
             let cluster = ModelCluster(simulator)
             let isPlain = cluster.members.allSatisfy { $0.wrongAddressRefuses == nil && $0.callsOfProxy == nil }
             guard isPlain, cluster.tokenLife == nil else { continue }
-            let program = try ClientProgram(SimulatedSurroundings(1, cluster), ClientProgram.Ledger())
+            let program = try ClientProgram(SimulatedSurroundings(client, cluster), ClientProgram.Ledger())
             body(seed, simulator, cluster, program)
             program.end()
             simulator.run(until: simulator.now + 20_000_000)

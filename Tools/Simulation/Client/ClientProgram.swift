@@ -16,6 +16,7 @@ final class ClientProgram: @unchecked Sendable {
     let etcd: Etcd
     let surroundings: SimulatedSurroundings
     let ledger: Ledger
+    let logsIn: Bool
     var random: SimulationRandom
     private(set) var running = 0
     private(set) var isEnding = false
@@ -38,12 +39,15 @@ final class ClientProgram: @unchecked Sendable {
         configuration.surroundings = surroundings
         configuration.logger = Logger(label: "") { _ in RecordedLog(surroundings: surroundings) }
         configuration.requiresLeader = !random.one(in: 4) || surroundings.isBalanced
+        // Shorter than a handshake on a long link.
+        if surroundings.number.isMultiple(of: 2) { configuration.connectTimeout = .milliseconds(300) }
         configuration.watchBufferBytes = random.pick([300, 16 << 20])
         if surroundings.cluster.tokenLife != nil, random.one(in: 3) {
             configuration.tokenSource = { surroundings.cluster.issueToken() }
         } else if surroundings.cluster.tokenLife != nil || random.one(in: 2) {
             configuration.credentials = Etcd.Credentials(user: "user", password: "password")
         }
+        logsIn = configuration.credentials != nil
         etcd = try Etcd(configuration)
         self.random = random
     }

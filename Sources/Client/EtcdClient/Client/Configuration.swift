@@ -22,8 +22,8 @@ extension Etcd {
         public var tokenSource: (@Sendable () async throws -> String)?
         /// The default timeout of a call, including retries. `nil` means no timeout.
         public var timeout: Duration? = .seconds(5)
-        /// The timeout of one connection attempt, including name resolution and the TLS and HTTP/2 handshakes. Zero
-        /// means no timeout.
+        /// The timeout of one connection attempt, including name resolution and the TLS and HTTP/2 handshakes. Another
+        /// attempt follows, but the first still counts if it succeeds within 20 seconds. Zero means no timeout.
         public var connectTimeout: Duration = .seconds(5)
         /// How long a connection with calls or watches may be silent before it gets a keepalive ping; zero disables
         /// pings. etcd's members close connections that ping more often than every five seconds, and the interval is

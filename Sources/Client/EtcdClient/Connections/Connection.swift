@@ -6,7 +6,7 @@ internal import NIOCore
 final class Connection: CallConnection, WireUser {
     /// The events that its owner receives.
     enum Event {
-        /// The server's SETTINGS have arrived. Only now may calls start.
+        /// The server's SETTINGS have arrived. Only now may calls other than a probe start.
         case ready
         /// It accepts no new calls, but finishes those in flight.
         case draining
@@ -73,6 +73,7 @@ final class Connection: CallConnection, WireUser {
     }
 
     var isUsable: Bool { session.isReady && session.refusal == nil }
+    var streamLimit: Int { session.maximumCalls }
     var progress: Int { session.progress }
     var backlogBytes: Int { session.backlogBytes }
     var hasPingedTooOften: Bool { session.hasPingedTooOften }

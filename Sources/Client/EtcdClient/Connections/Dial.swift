@@ -4,6 +4,11 @@ internal import NIOCore
 
 /// One attempt to connect to an endpoint, at all its addresses. The first connection that is ready wins (RFC 8305).
 final class Dial {
+    /// A connection that is ready, and the probe that left with its first bytes.
+    typealias Outcome = Result<(connection: Connection, probe: Probe?), EtcdMessages.EtcdError>
+
+    /// How long an attempt that has timed out may still succeed: gRPC's connect timeout, which etcd's client never shortens.
+    private static let maximumTimeout = TimeAmount.seconds(20)
     /// How long an address has before the next one is tried in parallel, as the RFC recommends.
     private static let headStart = TimeAmount.milliseconds(250)
 
@@ -11,29 +16,29 @@ final class Dial {
     private let configuration: Configuration
     private let keepalive: Connection.Keepalive
     private let surroundings: any Surroundings
-    private var done: ((Result<Connection, EtcdMessages.EtcdError>) -> Void)?
+    private let sendsProbe: Bool
+    private var done: ((Dial, Outcome) -> Void)?
     private var routes: ArraySlice<any Route> = []
-    private var connections: [Connection] = []
+    private var connections: [(connection: Connection, probe: Probe?)] = []
     private var reasons: [String] = []
     private var nextRoute: ScheduledWork?
     private var deadline: ScheduledWork?
 
-    /// Starts the attempt. `done` is called once, asynchronously, unless the attempt is cancelled.
+    /// Starts the attempt. `done` is called asynchronously, unless the attempt is cancelled: with a failure at the connect timeout,
+    /// and when the attempt ends.
     init(
         _ endpoint: Endpoint, _ configuration: Configuration, _ keepalive: Connection.Keepalive,
-        _ surroundings: any Surroundings, done: @escaping (Result<Connection, EtcdMessages.EtcdError>) -> Void
+        _ surroundings: any Surroundings, sendsProbe: Bool, done: @escaping (Dial, Outcome) -> Void
     ) {
         self.endpoint = endpoint
         self.configuration = configuration
         self.keepalive = keepalive
         self.surroundings = surroundings
+        self.sendsProbe = sendsProbe
         self.done = done
         // Covers name resolution, TCP, TLS and the server's SETTINGS.
         if configuration.connectTimeout > .zero {
-            deadline = surroundings.schedule(in: TimeAmount(configuration.connectTimeout)) { [self] in
-                note("no response within the connect timeout")
-                fail()
-            }
+            deadline = surroundings.schedule(in: TimeAmount(configuration.connectTimeout), timedOut)
         }
         surroundings.findRoutes(to: endpoint) { [self] result in
             switch result {
@@ -42,6 +47,16 @@ final class Dial {
             }
             tryNext()
         }
+    }
+
+    var isOver: Bool { done == nil }
+
+    private func timedOut() {
+        note("no response within the connect timeout")
+        let rest = Self.maximumTimeout - TimeAmount(configuration.connectTimeout)
+        guard rest > .zero else { return fail() }
+        deadline = surroundings.schedule(in: rest, fail)
+        done?(self, failure)
     }
 
     private func tryNext() {
@@ -54,18 +69,22 @@ final class Dial {
         let session = ClientSession(
             scheme: configuration.isSecure(endpoint) ? "https" : "http", authority: endpoint.authority,
             userAgent: "swift-etcd-client")
-        connections.append(
-            Connection(over: route, session: session, keepalive: keepalive, surroundings: surroundings, tell: heard))
+        let connection = Connection(
+            over: route, session: session, keepalive: keepalive, surroundings: surroundings, tell: heard)
+        // Waiting for the server's SETTINGS would cost a round trip more than etcd's client takes.
+        let probe = sendsProbe ? Probe(over: connection) : nil
+        connections.append((connection, probe))
+        probe?.send()
         if !routes.isEmpty { nextRoute = surroundings.schedule(in: Self.headStart, tryNext) }
     }
 
     private func heard(_ connection: Connection, _ event: Connection.Event) {
         switch event {
         case .ready:
-            connections.removeAll { $0 === connection }
-            end(.success(connection))
+            guard let place = connections.firstIndex(where: { $0.connection === connection }) else { return }
+            end(.success(connections.remove(at: place)))
         case .ended(let error):
-            connections.removeAll { $0 === connection }
+            connections.removeAll { $0.connection === connection }
             note(error.message)
             tryNext()
         case .draining, .heard, .quiet, .unhealthy: break
@@ -74,18 +93,20 @@ final class Dial {
 
     private func note(_ reason: String) { if !reasons.contains(reason) { reasons.append(reason) } }
 
-    private func fail() { end(.failure(EtcdMessages.EtcdError(.unavailable, reasons.joined(separator: ", ")))) }
+    private var failure: Outcome { .failure(EtcdMessages.EtcdError(.unavailable, reasons.joined(separator: ", "))) }
 
-    private func end(_ result: Result<Connection, EtcdMessages.EtcdError>) {
+    private func fail() { end(failure) }
+
+    private func end(_ outcome: Outcome) {
         let done = done
         cancel()
-        done?(result)
+        done?(self, outcome)
     }
 
     func cancel() {
         done = nil
         nextRoute.take()?.cancel()
         deadline.take()?.cancel()
-        for connection in connections { connection.close(.canceled) }
+        for (connection, _) in connections { connection.close(.canceled) }
     }
 }

@@ -97,6 +97,10 @@ final class Engine: @unchecked Sendable {
     var hasGoodLink: Bool { balancer.hasGoodLink }
     var hasBriskLink: Bool { balancer.links.contains(where: \.isBrisk) }
 
+    var streamLimit: Int {
+        balancer.links.lazy.filter(\.isUsable).map { ($0.connection as? Connection)?.streamLimit ?? .max }.min() ?? 0
+    }
+
     func hasLink(readingWithin time: TimeAmount) -> Bool {
         balancer.links.contains { $0.isUsable && $0.standing <= .slow && $0.readDelay < time }
     }
@@ -132,8 +136,7 @@ final class Engine: @unchecked Sendable {
     func nextCarrier(needsToken: Bool = true, avoiding avoided: Link? = nil, after visited: Set<Endpoint> = [])
         -> Carrier?
     {
-        // The first use connects to all endpoints.
-        if balancer.links.isEmpty { connectFirst() }
+        connect()
         guard !needsToken || login.isDone(),
             let link = balancer.next(after: visited, avoiding: avoided) ?? balancer.next(avoiding: avoided),
             let connection = link.connection
@@ -141,7 +144,9 @@ final class Engine: @unchecked Sendable {
         return Carrier(link: link, connection: connection, token: login.generation)
     }
 
-    private func connectFirst() {
+    /// The first use connects to all endpoints.
+    func connect() {
+        guard balancer.links.isEmpty else { return }
         // The caller is not among the waiting calls yet.
         let before = change
         change.isHandled = true

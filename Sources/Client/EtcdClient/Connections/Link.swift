@@ -50,6 +50,8 @@ final class Link {
     /// All open connections: the current one, and those that are draining.
     private var open: [Connection] = []
     private var dial: Dial?
+    /// The oldest dial that has timed out. It stays open beside the next ones, which may all be as slow.
+    private var lateDial: Dial?
     private var redial: ScheduledWork?
     private var backoff = Backoff(longest: maximumPause)
     private var probe: Probe?
@@ -70,7 +72,7 @@ final class Link {
     private var isIll = false
     /// The latest rejection by the only endpoint, and when one leads to another connection.
     private var rejections: (last: NIODeadline, next: NIODeadline, pause: TimeAmount)?
-    /// Whether the dial is for that connection. The link counts as good meanwhile, which must not cancel it.
+    /// Whether the dials are for that connection. The link counts as good meanwhile, which must not cancel them.
     private var isSeekingMember = false
     private var isRetired = false
 
@@ -119,26 +121,44 @@ final class Link {
                 self?.failed(EtcdMessages.EtcdError(.unavailable, "the member has stopped"))
             }
         }
-        dial = Dial(endpoint, engine.configuration, keepalive, surroundings) { [self] result in
-            (dial, isSeekingMember) = (nil, false)
-            switch result {
-            case .success(let new):
-                new.tell = heard
-                open.append(new)
-                // A slow handshake predicts slow responses.
-                learnedTimeout = min(max(learnedTimeout, (surroundings.now - new.began) * 2), Self.maximumTimeout)
-                adopt(new)
-            case .failure(let error): failed(error)
-            }
+        dial = Dial(
+            endpoint, engine.configuration, keepalive, surroundings, sendsProbe: !trustsNewConnection, done: dialled)
+    }
+
+    private func dialled(_ sender: Dial, _ outcome: Dial.Outcome) {
+        switch outcome {
+        case .success(let (new, probe)):
+            isSeekingMember = false
+            endDials()
+            new.tell = heard
+            open.append(new)
+            // A slow handshake predicts slow responses.
+            learnedTimeout = min(max(learnedTimeout, (surroundings.now - new.began) * 2), Self.maximumTimeout)
+            adopt(new, probedBy: probe)
+        case .failure(let error):
+            let isCurrent = sender === dial
+            if isCurrent { dial = nil } else { lateDial = nil }
+            if lateDial == nil, !sender.isOver { lateDial = sender } else { sender.cancel() }
+            if dial == nil, lateDial == nil { isSeekingMember = false }
+            if isCurrent { failed(error) }
         }
     }
+
+    private func endDials() {
+        dial.take()?.cancel()
+        lateDial.take()?.cancel()
+        redial.take()?.cancel()
+    }
+
+    /// With other endpoints to choose from, probe first, so that a write is never what finds a proxy without a member.
+    private var trustsNewConnection: Bool { standing == .good || engine.endpointCount == 1 && connection == nil }
 
     /// Skips the backoff, since no other link is left.
     func hurry() { if redial != nil { connect() } }
 
-    private func adopt(_ new: any CallConnection) {
+    private func adopt(_ new: any CallConnection, probedBy early: Probe? = nil) {
         guard !isRetired else { return }
-        let old = connection as? Connection
+        let (old, isTrusted) = (connection as? Connection, trustsNewConnection || !(new is Connection))
         connection = new
         hasServed = false
         isTimeoutConfirmed = false
@@ -146,12 +166,9 @@ final class Link {
         new.setMetadata(engine.login.metadata)
         read?.probe.restart(over: new)
         engine.configuration.logger.debug("connected", metadata: ["endpoint": "\(endpoint)"])
-        // With other endpoints to choose from, probe first, so that a write is never what finds a proxy without a
-        // member.
-        let isTrusted = standing == .good || (engine.endpointCount == 1 && old == nil) || !(new is Connection)
         if isTrusted { rate(.good) } else { standing = .untried }
         old?.drain()
-        if !isTrusted { sendProbe() }
+        if isTrusted { early?.cancel() } else { sendProbe(unless: early) }
     }
 
     private func failed(_ error: EtcdMessages.EtcdError) {
@@ -232,10 +249,7 @@ final class Link {
             if new == .good, isIll { present.recoveries += 1 }
             if new != .slow { isIll = new != .good }
             // The replacement connection is not needed.
-            if new != .silent, !isSeekingMember {
-                dial.take()?.cancel()
-                redial.take()?.cancel()
-            }
+            if new != .silent, !isSeekingMember { endDials() }
         }
         engine.linksChanged()
     }
@@ -303,18 +317,24 @@ final class Link {
     /// Probes a doubted member now, skipping the backoff.
     func probeIfDoubted() { if standing == .doubted, probe == nil { sendProbe() } }
 
-    private func sendProbe() {
+    private func sendProbe() { sendProbe(unless: nil) }
+
+    /// - Parameter early: one that went with the handshake, whose time has been learned already.
+    private func sendProbe(unless early: Probe?) {
         guard let connection = connection as? Connection, connection.isUsable else { return }
         endProbe()
         let asked = surroundings.now
         lastProbe = asked
-        let probe = Probe(over: connection) { [self] objection in
-            learnedTimeout = min(max(Self.minimumTimeout, (surroundings.now - asked) * 4), Self.maximumTimeout)
-            probed(objection ?? lag(knownAt: asked))
-        }
+        let (probe, isNew) = (early ?? Probe(over: connection), early == nil)
         self.probe = probe
         awaitProbe(on: connection, responseTimeout)
-        probe.send()
+        probe.whenAnswered { [self] objection in
+            if isNew {
+                learnedTimeout = min(max(Self.minimumTimeout, (surroundings.now - asked) * 4), Self.maximumTimeout)
+            }
+            probed(objection ?? lag(knownAt: asked))
+        }
+        if isNew { probe.send() }
     }
 
     /// A member that sends other data meanwhile is only busy. Probe again, since a proxy may have lost this one.
@@ -411,8 +431,7 @@ final class Link {
         connection = nil
         endProbe()
         endRead()
-        dial.take()?.cancel()
-        redial.take()?.cancel()
+        endDials()
         for one in open {
             one.isUnhealthy = true
             one.drain()

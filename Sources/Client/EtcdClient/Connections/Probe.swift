@@ -12,11 +12,16 @@ final class Probe: CallObserver {
     private var remote: RemoteCall?
     private var reply: [UInt8] = []
     private var answered: ((_ objection: EtcdMessages.EtcdError?) -> Void)?
+    /// The result, if it came before anybody waited for it.
+    private var result: EtcdMessages.EtcdError??
 
-    /// A probe that calls `answered` with the reason why the member is unhealthy, or nil.
-    init(over connection: any CallConnection, answered: @escaping (_ objection: EtcdMessages.EtcdError?) -> Void) {
+    init(over connection: any CallConnection) {
         self.connection = connection
-        self.answered = answered
+    }
+
+    /// Calls `answered` with the reason why the member is unhealthy, or nil; at once if that is known.
+    func whenAnswered(_ answered: @escaping (_ objection: EtcdMessages.EtcdError?) -> Void) {
+        if let objection = result { answered(objection) } else { self.answered = answered }
     }
 
     func send() {
@@ -47,6 +52,7 @@ final class Probe: CallObserver {
         case .failed(let error):
             if error.code == .unavailable || error.is(.notSupportedForLearner) { objection = error }
         }
+        result = .some(objection)
         answered.take()?(objection)
     }
 }

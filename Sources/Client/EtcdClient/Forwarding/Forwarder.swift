@@ -19,6 +19,12 @@ package final class Forwarder: @unchecked Sendable {
     /// The number of endpoints that calls rotate over.
     package var endpointCount: Int { engine.endpointCount }
 
+    /// Connects to all endpoints without waiting for a call.
+    package func connect() { engine.connect() }
+
+    /// How many streams each of the servers that calls would go to allows at once; 0 if a call would wait for a connection.
+    package var streamLimit: Int { engine.streamLimit }
+
     /// Sends what has been forwarded since the last flush.
     package func flush() { engine.flush() }
 

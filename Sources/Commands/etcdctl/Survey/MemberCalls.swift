@@ -233,7 +233,6 @@ final class MemberCalls: Sendable {
         }
         if !key.logsIn { (configuration.credentials, configuration.token) = (nil, nil) }
         configuration.endpoints = [try Etcd.Endpoint(key.url)]
-        configuration.connectTimeout = max(configuration.connectTimeout, timeout)
         let etcd = try Etcd(configuration)
         clients.withLock { $0[key] = etcd }
         return etcd
