@@ -64,7 +64,7 @@ struct Connection: Sendable {
     enum Timeout {
         /// `--command-timeout`.
         case command
-        /// Long enough for a member to respond or time out itself, and at least `--command-timeout`.
+        /// For what etcd's `etcdctl` awaits for ever: ``Connection/longTimeout``, or with `--command-timeout` ``Connection/answerTimeout``.
         case answer
         /// The given duration.
         case within(Duration)
@@ -74,6 +74,9 @@ struct Connection: Sendable {
 
     /// A member responds within its request timeout of 7 seconds, if only with a timeout error.
     private static let maximumAnswer = Duration.seconds(10)
+
+    /// Outlasts a member's pause or restart, and still ends a script whose member is gone.
+    private static let longTimeout = Duration.seconds(60)
 
     /// The value of `--command-timeout`.
     /// - Throws: if it is not positive: as with etcd's `etcdctl`, the deadline has passed before anything is sent.
@@ -92,6 +95,9 @@ struct Connection: Sendable {
         _ method: EtcdMethod, isRepeatable: Bool = false, _ allowed: Timeout = .command,
         _ write: (inout WireWriter) -> Void = { _ in }
     ) async throws -> Reply {
+        if case .answer = allowed, !invocation.has(GlobalFlags.commandTimeout) {
+            return try await withLongTimeout { try await call(method, isRepeatable: isRepeatable, .within($0), write) }
+        }
         var timeout: Duration? =
             switch allowed {
             case .command: try commandTimeout
@@ -122,6 +128,20 @@ struct Connection: Sendable {
         }
         try limits.checkReply(bytes?.count ?? 0)
         return Reply(method: method, bytes: bytes ?? [])
+    }
+
+    /// Runs `body` with the timeout for what etcd's `etcdctl` awaits for ever. If no member can be reached, it says why long before.
+    func withLongTimeout<Result>(_ body: (Duration) async throws -> Result) async throws -> Result {
+        let notice = Task {
+            try await Task.sleep(for: commandTimeout)
+            do {
+                try await reach(within: .seconds(1))
+            } catch let failure as CommandFailure where failure.logLine != nil {
+                failure.reworded(exitCode: 1, "").report()
+            }
+        }
+        defer { notice.cancel() }
+        return try await body(Self.longTimeout)
     }
 
     /// etcd's client authenticates first, and a failure there counts as a connection failure.

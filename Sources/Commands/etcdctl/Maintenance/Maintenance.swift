@@ -181,7 +181,11 @@ enum Maintenance {
         }
         do {
             let limit = connection.invocation.has(GlobalFlags.commandTimeout) ? try connection.commandTimeout : nil
-            try await connection.reach(within: try connection.commandTimeout)
+            if let limit {
+                try await connection.reach(within: limit)
+            } else {
+                try await connection.withLongTimeout(connection.reach)
+            }
             let saved = try await within(limit) {
                 var progress = ProgressLine { NumberText.size($0) }
                 defer { progress.finish() }
