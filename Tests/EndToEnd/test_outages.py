@@ -83,12 +83,60 @@ def watchers(member) -> float:
 
 
 def wait_for_watchers(count: int, *members) -> None:
-    """The proxy confirms a watch before a member has it, and a compaction ends one that has yet to catch up."""
+    """A compaction ends a watch that has yet to catch up."""
     def synced(member) -> float:
         found = metrics.scrape(f"http://{member.endpoint}")
         return found["etcd_debugging_mvcc_watcher_total"].value() - found["etcd_debugging_mvcc_slow_watcher_total"].value()
 
     wait_until(lambda: sum(map(synced, members)) >= count, "the proxy's watches to reach a member")
+
+
+def test_the_proxy_creates_watches_while_a_linearizable_read_would_wait(cluster_with, proxy_to):
+    cluster = cluster_with(*["3.5"] * 3)
+    follower = cluster.followers()[0]
+    follower.stop()
+    follower.options["election-timeout"] = 50_000
+    follower.start()
+    client = Client(proxy_to("grpc-proxy", [follower.endpoint]).endpoint)
+    revision = client.call("KV.Put", key=b"key").header.revision
+    others = [one for one in cluster.members if one is not follower]
+    for one in others:
+        halt(one.process.pid)
+    try:
+        watch = client.watch()
+        assert [watch.created(key=b"key %d" % number).header.revision for number in range(20)] == [revision] * 20
+        assert not refuses_without_a_leader(follower.client)
+    finally:
+        for one in others:
+            os.kill(one.process.pid, signal.SIGCONT)
+
+
+def test_a_watch_through_the_proxy_begins_after_what_was_seen_unless_the_store_went_back(cluster_with, proxy_to):
+    # Of different clusters, so that no network has to be cut.
+    ahead, behind = (cluster_with(OURS).members[0] for _ in range(2))
+    revision = [ahead.put("key") for _ in range(5)][-1].header.revision
+    client = Client(proxy_to("grpc-proxy", [ahead.endpoint, behind.endpoint]).endpoint)
+    for awaited in (1, revision):
+        wait_until(lambda awaited=awaited: client.call("KV.Range", key=b"key").header.revision == awaited, "each member")
+    with closing(client.watch()) as watch:
+        assert [watch.created(key=b"key").header.revision for _ in range(6)] == [revision] * 6
+    ahead.kill()
+    wait_until(lambda: client.watch().created(key=b"other").header.revision == 1, "a watch of the older store")
+
+
+def test_the_proxy_caches_again_after_the_store_went_back(cluster_with, proxy_to):
+    ahead, behind = (cluster_with(OURS).members[0] for _ in range(2))
+    revision = [ahead.put("key") for _ in range(5)][-1].header.revision
+    proxy = proxy_to("grpc-proxy", [ahead.endpoint, behind.endpoint])
+    client = Client(proxy.endpoint)
+    wait_until(lambda: client.call("KV.Range", key=b"key").header.revision == revision, "the newer store")
+    ahead.kill()
+
+    def is_cached() -> bool:
+        client.call("KV.Range", key=b"other", serializable=True)
+        return metrics.parse(proxy.get("/proxy/metrics")[1])["etcd_grpc_proxy_cache_hits_total"].value() > 0
+
+    wait_until(is_cached, "a read from the cache")
 
 
 def test_a_watch_behind_a_gateway_leaves_a_member_without_a_leader(cluster_with, proxy_to):
@@ -236,3 +284,21 @@ def test_a_mirror_fails_when_its_first_listing_is_compacted(member, cluster_with
 def ranges(member) -> float:
     handled = metrics.scrape(f"http://{member.endpoint}")["grpc_server_handled_total"]
     return handled.value(grpc_method="Range", grpc_code="OK")
+
+
+def test_commands_that_have_no_timeout_in_etcd_outlast_a_pause(member, directory):
+    lease = member.call("Lease.LeaseGrant", TTL=600).ID
+    lines = [f"snapshot save {directory / 'saved'}", "user list", f"lease keep-alive --once {lease:x}"]
+    halt(member.process.pid)
+    try:
+        commands = [
+            subprocess.Popen(
+                [member.etcdctl, "--endpoints", member.endpoint, *line.split()], stdout=subprocess.DEVNULL,
+                stderr=subprocess.PIPE, text=True, env=clean_environment())
+            for line in lines]
+        for command in commands:
+            assert "no member could be reached" in command.stderr.readline()
+    finally:
+        os.kill(member.process.pid, signal.SIGCONT)
+    errors = [command.communicate(timeout=settings.COMMAND_TIMEOUT)[1] for command in commands]
+    assert [command.returncode for command in commands] == [0] * len(lines), errors

@@ -57,6 +57,21 @@ import Testing
         #expect(newer.end == nil && newer.revisions == [8, 9])
     }
 
+    @Test func noCompactionOvertakesWatchesFromNowOn() {
+        let cluster = Cluster()
+        cluster.write()
+        var clients: [Client] = []
+        for _ in 0..<3 { cluster.clientFromNow { clients.append($0) } }
+        for _ in 0..<5 { cluster.write() }
+        cluster.compact(at: 6)
+        #expect(clients.isEmpty)
+        cluster.deliverAll()
+        cluster.write()
+        cluster.deliverAll()
+        #expect(clients.map(\.revisions) == [[7], [7], [7]] && clients.allSatisfy { $0.end == nil })
+        #expect(cluster.joined.sourceCount == 1 && cluster.joined.watchCount == 3)
+    }
+
     @Test func aStoreThatWentBackEndsItsWatches() throws {
         let cluster = Cluster()
         for _ in 0..<9 { cluster.write() }
@@ -72,9 +87,10 @@ import Testing
         let cluster = Cluster()
         var clients: [Client] = []
         for _ in 0..<300 {
-            switch Int.random(in: 0..<10, using: &random) {
+            switch Int.random(in: 0..<11, using: &random) {
             case 0...3: cluster.write()
             case 4: clients.append(cluster.client(from: Int64.random(in: 1...cluster.revision + 3, using: &random)))
+            case 8: cluster.clientFromNow { clients.append($0) }
             case 5: clients.randomElement(using: &random)?.isReading = false
             case 6: clients.randomElement(using: &random)?.read()
             case 7: if clients.count > 5 { clients.randomElement(using: &random)?.leave() }
@@ -146,6 +162,15 @@ private final class Cluster {
         return client
     }
 
+    func clientFromNow(_ created: @escaping (Client) -> Void) {
+        let placeholder = ClientWatch(
+            placeholderFor: WatchedKeys(key: Array("k".utf8), rangeEnd: []), next: revision + 1)
+        joined.hold(placeholder) { [unowned self] in
+            created(client(from: placeholder.next))
+            joined.remove(placeholder)
+        }
+    }
+
     func deliverSome(using random: inout SplitMix64) {
         guard let number = watches.keys.sorted().randomElement(using: &random) else { return }
         deliver(number, upTo: Int.random(in: 1...4, using: &random))
@@ -162,6 +187,7 @@ private final class Cluster {
         guard let watch = watches[number] else { return }
         if !watch.isKnown {
             watch.isKnown = true
+            if watch.next == 0 { watch.next = revision + 1 }
             return _ = joined.received(batch([], at: watch.next - 1), from: number)
         }
         if watch.next < compacted {

@@ -5,18 +5,20 @@ import Testing
 
 /// Answers from memory are as good as a member's.
 @Suite struct ResponseCacheTests {
+    private static let memory = 256 << 20
+
     private static func key(_ text: String) -> WatchedKeys { WatchedKeys(key: Array(text.utf8), rangeEnd: []) }
 
     /// A cache that follows `keys` from `revision` on.
     private static func following(_ keys: WatchedKeys, after revision: Int64 = 1) -> ResponseCache {
-        let cache = ResponseCache()
+        let cache = ResponseCache(processMemory: Self.memory)
         for _ in 0..<2 { cache.note([0], to: [1], about: keys, revision: revision, now: 0) }
         cache.isWatching(keys, after: revision)
         return cache
     }
 
     @Test func keysAreFollowedThatAreReadTwice() {
-        let cache = ResponseCache()
+        let cache = ResponseCache(processMemory: Self.memory)
         var followed: [WatchedKeys] = []
         cache.follow = { followed.append($0) }
         cache.note([7], to: [1], about: Self.key("a"), revision: 5, now: 0)
@@ -57,7 +59,7 @@ import Testing
     }
 
     @Test func everythingIsBounded() {
-        let cache = ResponseCache()
+        let cache = ResponseCache(processMemory: Self.memory)
         var watched = 0
         cache.follow = { keys in
             watched += 1
@@ -73,17 +75,44 @@ import Testing
         #expect(cache.count == 0 && watched == 0)
     }
 
-    @Test func answersAreGivenForAMinute() {
+    @Test(arguments: [(5 << 20, true), (memory / 16, true), (memory / 16 + 1, false)])
+    func largeResponsesAreCachedAsFarAsTheMemoryAllows(size: Int, isCached: Bool) {
+        let cache = Self.following(Self.key("a"))
+        for number in 1...8 as ClosedRange<UInt8> {
+            cache.note([UInt8](repeating: 0, count: size), to: [number], about: Self.key("a"), revision: 5, now: 0)
+            #expect((cache.answer(to: [number], now: 0) != nil) == isCached)
+            #expect(cache.count * size <= Self.memory / 8)
+        }
+    }
+
+    @Test(arguments: [(response: 0, stays: false), (9_000, false), (10_000, true)])
+    func keysAreFollowedWhileThatSavesBytes(response: Int, stays: Bool) {
+        let (keys, bytes) = (Self.key("a"), [UInt8](repeating: 0, count: response))
+        let cache = Self.following(keys)
+        for revision in 2...100 as ClosedRange<Int64> {
+            cache.changed(keys, at: revision)
+            cache.charge(keys, bytes: 20_000, now: 0)
+            cache.note(bytes, to: [1], about: keys, revision: revision, now: 0)
+            _ = cache.answer(to: [1], now: 0)
+        }
+        #expect(cache.isFollowing == stays)
+        for _ in 0..<2 { cache.note(bytes, to: [1], about: keys, revision: 100, now: ResponseCache.Limit.age) }
+        #expect(cache.isFollowing)
+    }
+
+    @Test func answersAreGivenForAMinuteAfterTheLastSignOfLife() {
         let cache = Self.following(Self.key("a"))
         cache.note([5], to: [1], about: Self.key("a"), revision: 5, now: 1_000)
         #expect(cache.answer(to: [1], now: 60_999) == [5] && cache.answer(to: [1], now: 61_000) == nil)
+        cache.confirm(now: 50_000)
+        #expect(cache.answer(to: [1], now: 109_999) == [5] && cache.answer(to: [1], now: 110_000) == nil)
     }
 
     /// Members lag, watches lag, and clients write through the proxy and beside it. Still no client is shown less than it wrote
     /// itself, or less than the cache has shown before.
     @Test(arguments: 0..<200) func noAnswerGoesBackInTime(seed: UInt64) {
         var random = SplitMix64(seed: seed)
-        let cache = ResponseCache()
+        let cache = ResponseCache(processMemory: Self.memory)
         let names = ["a", "b", "c"]
         var revision: Int64 = 1
         /// The revision of the last change of each key, as it grows.

@@ -15,7 +15,7 @@ import Testing
         var resets: [Int: Int] = [:]
         for step in 1...10_000 {
             if open.isEmpty || Int.random(in: 0..<100, using: &random) < 53 {
-                let number = slots.take()
+                let number = slots.take(slots.next()) { _ in 100 }
                 open.append(number)
                 streams[number, default: 0] += 1
             } else {
@@ -34,12 +34,20 @@ import Testing
 
     @Test func beyondTheLastConnectionTheEmptiestIsUsedAndIdleOnesAreClosed() {
         var slots = StreamSlots()
-        let taken = (0..<Limit.connections * (Limit.streams + 1)).map { _ in slots.take() }
+        let taken = (0..<Limit.connections * (Limit.streams + 1)).map { _ in slots.take(slots.next()) { _ in 100 } }
         #expect(Array(taken.suffix(Limit.connections)) == Array(0..<Limit.connections))
         for number in taken where number != 5 { slots.release(number, wasReset: false) }
         let closed = (0..<2 * Limit.idleSeconds).flatMap { _ in slots.tick() }
         #expect(closed == (1..<Limit.connections).filter { $0 != 5 })
-        #expect(slots.take() == 0)
+        #expect(slots.next() == 0)
+    }
+
+    @Test(arguments: [(0, 96), (100, 96), (128, 124), (Int.max, 150)])
+    func noStreamWaitsForAConnectionWhileAnotherMayTakeIt(allowed: Int, onFirst: Int) {
+        var slots = StreamSlots()
+        let taken = (0..<150).map { _ in slots.take(slots.next()) { $0 == 0 ? allowed : 0 } }
+        #expect(taken == Array(repeating: 0, count: onFirst) + Array(repeating: 1, count: 150 - onFirst))
+        #expect(slots.take(slots.next()) { _ in .max } == 1)
     }
 
     @Test func whoAsksMeanwhileSharesTheNextQuestion() {

@@ -39,7 +39,7 @@ final class KeyValueCalls: @unchecked Sendable {
         if self.needsLogin { ownsKeysFrom = .now() + Self.ownershipDelay }
         if needsLogin { ownsKeysFrom = .distantFuture }
         self.needsLogin = needsLogin
-        guard needsLogin else { return }
+        guard needsLogin else { return reads.tick() }
         reads.clear()
         leased = leased?.withoutOwnedKeys()
     }
@@ -105,7 +105,11 @@ final class KeyValueCalls: @unchecked Sendable {
             observe(answer, revision)
             let (now, membersLeft) = (NIODeadline.now(), calls.upstream.endpointCount - attempt)
             let hasTime = now + (now - began) * 2 * membersLeft < call.deadline ?? .distantFuture
-            if revision >= least || floor == nil && (membersLeft <= 0 || !hasTime) { return call.respond(answer) }
+            if revision >= least { return call.respond(answer) }
+            if floor == nil, membersLeft <= 0 || !hasTime {
+                reads.suspectRestore()
+                return call.respond(answer)
+            }
             guard membersLeft >= 0 else {
                 throw Status(
                     .unknown,
@@ -207,6 +211,7 @@ final class KeyValueCalls: @unchecked Sendable {
     /// Ensures that a client reads its own writes.
     private func note(_ keys: [WatchedKeys], at revision: Int) {
         floor = floor.map { max($0, revision) }
+        calls.upstream.note(revision: revision)
         reads.cache.note(revision: Int64(revision))
         for keys in keys { reads.cache.wrote(keyspace?.full(keys) ?? keys, at: Int64(revision)) }
     }

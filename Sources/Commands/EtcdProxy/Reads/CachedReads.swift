@@ -1,38 +1,46 @@
 import EtcdClient
+import EtcdMetrics
 import EtcdRPC
 import NIOCore
 
 /// Serves serializable reads without a token from the cache, where that is as good as a member's response.
 final class CachedReads {
-    let cache = ResponseCache()
+    let cache = ResponseCache(processMemory: MemoryLimit.ofProcess)
     private let metrics: ProxyMetrics
-    private let upstream: Upstream
-    private var watches: ForwardedWatches?
+    private let forwarder: Forwarder
+    private lazy var watches = ForwardedWatches(
+        fields: [], over: forwarder, progressed: { [weak self] _ in self?.confirm() },
+        failed: { [weak self] error in if error.refusesCaller { self?.clear() } })
+    private let revisions: RevisionRequests
+    private var askedAt = Int64.min / 2
     private var followers: [WatchedKeys: Follower] = [:]
 
     init(_ upstream: Upstream, _ metrics: ProxyMetrics) {
-        self.upstream = upstream
+        forwarder = Forwarder(upstream.following)
         self.metrics = metrics
+        revisions = RevisionRequests(upstream, Caller())
+        upstream.restored = { [weak self] in self?.cache.restored(at: Int64($0)) }
         cache.follow = { [unowned self] keys in
-            guard let watches = openedWatches() else { return cache.isLost(keys) }
             let follower = Follower(keys, self)
             followers[keys] = follower
             follower.id = watches.add(key: keys.key, rangeEnd: keys.rangeEnd, from: 0, previous: false, to: follower)
         }
         cache.unfollow = { [unowned self] keys in
-            if let id = followers.removeValue(forKey: keys)?.id { watches?.remove(id) }
+            if let id = followers.removeValue(forKey: keys)?.id { watches.remove(id) }
         }
     }
 
-    /// The watch stream for followed keys. It holds its slot for as long as the proxy runs.
-    private func openedWatches() -> ForwardedWatches? {
-        if watches == nil, let slot = try? upstream.slot(for: nil) {
-            watches = ForwardedWatches(
-                fields: [], over: slot.forwarder, progressed: { _ in },
-                failed: { [weak self] error in if error.refusesCaller { self?.clear() } })
-        }
-        return watches
+    private func confirm() { cache.confirm(now: now) }
+
+    /// Asks for the watches' progress often enough that responses expire only in an outage. Called about once a second.
+    func tick() {
+        guard cache.isFollowing, now - askedAt >= ResponseCache.Limit.age / 6 else { return }
+        askedAt = now
+        watches.requestProgress()
     }
+
+    /// No member had a revision that clients have seen. The lookup finds out whether the store was restored.
+    func suspectRestore() { _ = revisions.ask(about: .least, isCurrent: true) { _ in } }
 
     /// Empties the cache.
     func clear() {
@@ -74,6 +82,8 @@ final class CachedReads {
                 reads.cache.isWatching(keys, after: Int64(batch.revision))
             } else if !batch.events.isEmpty {
                 reads.cache.changed(keys, at: Int64(batch.revision))
+                let bytes = batch.events.reduce(0) { $0 + $1.pair.key.count + $1.pair.value.count }
+                reads.cache.charge(keys, bytes: bytes, now: reads.now)
             }
         }
 

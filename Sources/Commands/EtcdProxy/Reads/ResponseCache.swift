@@ -3,21 +3,24 @@ import EtcdWatch
 /// Caches the responses to repeated serializable reads. It does no I/O; its owner queries the cluster.
 ///
 /// Keys that are read twice are *followed*: an upstream watch reports their changes, which invalidate the cached
-/// responses. A response older than a known change is never cached, whichever member sent it.
+/// responses. A response older than a known change is never cached, whichever member sent it. Events carry values, so keys are
+/// followed only while their events take no more bytes than the responses to their reads.
 final class ResponseCache {
     /// The cache's limits.
     enum Limit {
         /// The number of cached responses, as in etcd's proxy.
         static let answers = 2_048
-        /// Their total size in bytes.
-        static let bytes = 64 << 20
-        /// The largest response that is cached.
-        static let answer = 4 << 20
+        /// They take at most this part of the process's memory, and one of them half of that. etcd's proxy has no such limit, and it is
+        /// the large lists that a thin link cannot fetch again and again.
+        static let memoryPart = 8
         /// The largest request whose response is cached. Its keys are stored too, and sent on the watch stream that all
         /// clients share.
         static let request = 4 << 10
-        /// How long a response is served, in milliseconds. This bounds staleness while no member is reachable.
+        /// How long a response is served after it or the last sign of life of the watches came, in milliseconds. This bounds
+        /// staleness while no member is reachable.
         static let age: Int64 = 60_000
+        /// The bytes of events that followed keys may cost beyond one response: a burst of small changes.
+        static let credit = 64 << 10
     }
 
     private struct Entry {
@@ -35,14 +38,22 @@ final class ResponseCache {
         /// Whether the watch is established, so that every later change is reported.
         var isWatched = false
         var requests: Set<[UInt8]> = []
+        /// The bytes of events that may still come without another read.
+        var credit = Limit.credit
+
+        mutating func noteResponse(bytes: Int) { credit = max(credit, min(credit, Limit.credit) + bytes) }
     }
 
+    /// The bytes that one generation may hold.
+    private let generationBytes: Int
     /// Two generations of responses. When the young one fills up, the old one is evicted.
     private var young: [[UInt8]: Entry] = [:]
     private var old: [[UInt8]: Entry] = [:]
     private var youngBytes = 0
     /// Keys that were recently read once.
     private var readOnce: Set<WatchedKeys> = []
+    /// Keys whose events have cost too much, and until when they are not followed again.
+    private var costly: [WatchedKeys: Int64] = [:]
     private var followed: [WatchedKeys: Followed] = [:]
     private var ranges = IntervalTree()
     /// The ranges in the tree, by their values there.
@@ -52,10 +63,16 @@ final class ResponseCache {
     /// The highest revision that any client has seen: the floor for newly followed keys.
     private var newest: Int64 = 0
 
+    private var confirmedAt = Int64.min
+
     /// Starts watching keys.
     var follow: (WatchedKeys) -> Void = { _ in }
     /// Stops watching them.
     var unfollow: (WatchedKeys) -> Void = { _ in }
+
+    init(processMemory: Int) {
+        generationBytes = processMemory / Limit.memoryPart / 2
+    }
 
     /// The number of cached responses.
     var count: Int { young.count + old.count }
@@ -64,11 +81,20 @@ final class ResponseCache {
 
     /// The cached response to a read; nil on a miss.
     func answer(to request: [UInt8], now: Int64) -> [UInt8]? {
-        if let answer = young[request] { return now - answer.time < Limit.age ? answer.bytes : nil }
+        if let answer = young[request] { return serve(answer, now: now) }
         guard let answer = old.removeValue(forKey: request) else { return nil }
         insert(answer, for: request)
-        return now - answer.time < Limit.age ? answer.bytes : nil
+        return serve(answer, now: now)
     }
+
+    private func serve(_ answer: Entry, now: Int64) -> [UInt8]? {
+        guard now - max(answer.time, confirmedAt) < Limit.age else { return nil }
+        followed[answer.keys]?.noteResponse(bytes: answer.bytes.count)
+        return answer.bytes
+    }
+
+    /// A member has reported the progress of all watches, so they have missed no change.
+    func confirm(now: Int64) { confirmedAt = now }
 
     /// Below this revision, a member lags behind what the proxy's clients may have seen of `keys`.
     func floor(of keys: WatchedKeys) -> Int64 { followed[keys]?.floor ?? 0 }
@@ -79,7 +105,8 @@ final class ResponseCache {
     ) {
         note(revision: revision)
         // An empty range cannot be watched.
-        guard !keys.isEmpty else { return }
+        guard !keys.isEmpty, now >= costly[keys] ?? .min else { return }
+        defer { followed[keys]?.noteResponse(bytes: bytes.count) }
         guard let known = followed[keys] else {
             if readOnce.remove(keys) == nil {
                 if readOnce.count >= Limit.answers { readOnce = [] }
@@ -92,14 +119,14 @@ final class ResponseCache {
         guard revision >= known.floor else { return }
         // A member that lags must not undo what this response shows.
         followed[keys]?.floor = revision
-        guard known.isWatched, bytes.count <= Limit.answer else { return }
+        guard known.isWatched, bytes.count <= generationBytes else { return }
         forget(request)
         followed[keys]?.requests.insert(request)
         insert(Entry(bytes: bytes, keys: keys, revision: revision, time: now), for: request)
     }
 
     private func insert(_ answer: Entry, for request: [UInt8]) {
-        if young.count >= Limit.answers / 2 || youngBytes + answer.bytes.count > Limit.bytes / 2 { grow() }
+        if young.count >= Limit.answers / 2 || youngBytes + answer.bytes.count > generationBytes { grow() }
         young[request] = answer
         youngBytes += answer.bytes.count
     }
@@ -159,6 +186,15 @@ final class ResponseCache {
     /// The watch of `keys` has ended.
     func isLost(_ keys: WatchedKeys) { remove(keys) }
 
+    /// The watch of `keys` has brought events of so many bytes.
+    func charge(_ keys: WatchedKeys, bytes: Int, now: Int64) {
+        followed[keys]?.credit -= bytes
+        guard followed[keys]?.credit ?? 0 < 0 else { return }
+        if costly.count >= Limit.answers { costly = [:] }
+        costly[keys] = now + Limit.age
+        end(keys)
+    }
+
     /// Some of `keys` have changed at `revision`.
     func changed(_ keys: WatchedKeys, at revision: Int64) {
         guard let one = followed[keys] else { return }
@@ -184,6 +220,12 @@ final class ResponseCache {
         var numbers: [Int32] = []
         ranges.appendValues(containing: keys.key, to: &numbers)
         for number in numbers { if let range = rangesByNumber[number] { changed(range, at: revision) } }
+    }
+
+    /// The store has gone back to `revision`.
+    func restored(at revision: Int64) {
+        clear()
+        newest = revision
     }
 
     /// Empties the cache.

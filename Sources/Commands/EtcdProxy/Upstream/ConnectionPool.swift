@@ -16,17 +16,21 @@ final class ConnectionPool {
 
     /// Reserves a slot for one stream, until ``release(_:wasReset:)``.
     func take() throws(Etcd.ConfigurationError) -> Slot {
-        let number = slots.take()
-        if let client = clients[number] { return Slot(number: number, forwarder: client.forwarder) }
-        do {
-            let etcd = try Etcd(configuration)
-            let forwarder = Forwarder(etcd)
-            clients[number] = (etcd, forwarder)
-            return Slot(number: number, forwarder: forwarder)
-        } catch {
-            slots.release(number, wasReset: false)
-            throw error
-        }
+        let wanted = try connectNext()
+        let number = slots.take(wanted.number) { clients[$0]?.forwarder.streamLimit ?? 0 }
+        return Slot(number: number, forwarder: clients[number]?.forwarder ?? wanted.forwarder)
+    }
+
+    /// Opens the connection that the next stream should have, unless it is open.
+    @discardableResult
+    func connectNext() throws(Etcd.ConfigurationError) -> (number: Int, forwarder: Forwarder) {
+        let number = slots.next()
+        if let client = clients[number] { return (number, client.forwarder) }
+        let etcd = try Etcd(configuration)
+        let forwarder = Forwarder(etcd)
+        clients[number] = (etcd, forwarder)
+        forwarder.connect()
+        return (number, forwarder)
     }
 
     func release(_ slot: Slot, wasReset: Bool) { slots.release(slot.number, wasReset: wasReset) }

@@ -6,6 +6,8 @@ struct StreamSlots {
     enum Limit {
         /// Streams per connection: below the 100 that RFC 9113 asks of servers and haproxy allows. nginx allows 128.
         static let streams = 96
+        /// What the client's probes need of a server's limit.
+        static let probes = 4
         /// Resets per second after which a connection gets no new streams: half of what our members tolerate.
         static let resets = 500
         /// Connections, each costing one descriptor per member. At this limit, the least loaded takes further streams.
@@ -24,9 +26,24 @@ struct StreamSlots {
 
     private var connections: [Connection] = []
 
-    /// Returns the number of the connection for a new stream. The first ones are preferred, so that the last ones fall idle.
-    mutating func take() -> Int {
+    /// The connection that a new stream should have. The first ones are preferred, so that the last ones fall idle.
+    mutating func next() -> Int {
         let number = connections.firstIndex { $0.streams < Limit.streams && $0.isCalm } ?? another()
+        connections[number].idleSeconds = 0
+        return number
+    }
+
+    /// Returns the connection for a new stream: `wanted`, unless that is not ready while another's servers allow one more. Connecting
+    /// takes round trips and a name server, which may be down.
+    /// - Parameter allowed: how many streams a connection's servers allow; 0 unless it is ready.
+    mutating func take(_ wanted: Int, allowed: (Int) -> Int) -> Int {
+        var number = wanted
+        if allowed(wanted) == 0 {
+            let ready = connections.indices.filter {
+                connections[$0].isCalm && connections[$0].streams + Limit.probes < allowed($0)
+            }
+            number = ready.min { connections[$0].streams < connections[$1].streams } ?? wanted
+        }
         connections[number].streams += 1
         connections[number].idleSeconds = 0
         return number

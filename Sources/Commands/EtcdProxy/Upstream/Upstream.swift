@@ -14,8 +14,14 @@ final class Upstream: @unchecked Sendable {
     /// For the proxy's own requests, of which clients can cause only a few at a time.
     let etcd: Etcd
     let forwarder: Forwarder
+    /// For the response cache's watches, whose events nobody has asked for and no keepalive should wait behind.
+    let following: Etcd
     /// For the leasing cache.
     let leasing: Etcd
+    /// The highest revision in the responses and events that went to clients.
+    private(set) var seenRevision = 0
+    /// Called with the revision to which the store has gone back.
+    var restored: (Int) -> Void = { _ in }
     private let logger: Logger
     private let calls: ConnectionPool
     private let streams: ConnectionPool
@@ -33,6 +39,7 @@ final class Upstream: @unchecked Sendable {
         etcd = try Etcd(configuration)
         leasing = try Etcd(configuration)
         forwarder = Forwarder(etcd)
+        following = try Etcd(configuration)
         calls = ConnectionPool(configuration)
         streams = ConnectionPool(configuration)
         monitor = ClusterMonitor(forwarder, configuration.endpoints, logger)
@@ -43,8 +50,13 @@ final class Upstream: @unchecked Sendable {
     /// The number of endpoints that calls rotate over.
     var endpointCount: Int { endpoints.count }
 
-    /// Starts the periodic tasks.
+    /// Connects, and starts the periodic tasks.
     func start() {
+        eventLoop.execute { [self] in
+            for client in [etcd, following] { Forwarder(client).connect() }
+            // The configuration has been accepted for those.
+            for pool in [calls, streams] { _ = try? pool.connectNext() }
+        }
         eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [self] _ in
             calls.tick()
             streams.tick()
@@ -56,6 +68,14 @@ final class Upstream: @unchecked Sendable {
 
     /// Sends the calls made since the last flush.
     func flush() { calls.flush() }
+
+    func note(revision: Int) { seenRevision = max(seenRevision, revision) }
+
+    /// A linearizable read has returned less than was seen before it.
+    func noteRestore(at revision: Int) {
+        seenRevision = revision
+        restored(revision)
+    }
 
     // MARK: Calls
 
@@ -74,7 +94,10 @@ final class Upstream: @unchecked Sendable {
                 tour: tour, arriving: arriving
             ) { [self] result in
                 var code = Status.Code.ok
-                if case .failure(let error) = result { code = Status(error).code }
+                switch result {
+                case .success(let reply): note(revision: (try? Etcd.ResponseHeader(ofReply: reply).revision) ?? 0)
+                case .failure(let error): code = Status(error).code
+                }
                 calls.release(slot, wasReset: code == .cancelled || code == .deadlineExceeded)
                 if code == .unavailable || code == .deadlineExceeded { monitor.suspect() }
                 call.end(result)
@@ -118,7 +141,7 @@ final class Upstream: @unchecked Sendable {
             endpoints = Set(named)
             logger.info("set etcd endpoints by autoSync", metadata: ["endpoints": .array(named.map { "\($0)" })])
             monitor.endpoints = named
-            for client in [etcd, leasing] { client.setEndpoints(named) }
+            for client in [etcd, leasing, following] { client.setEndpoints(named) }
             for pool in [calls, streams] { pool.setEndpoints(named) }
         }
         forwarder.flush()

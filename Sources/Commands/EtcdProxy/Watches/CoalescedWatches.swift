@@ -47,6 +47,11 @@ final class ClientWatch {
         self.client = client
     }
 
+    /// Stands for a watch from now on until its creation is answered. It drops its events, and so tracks where that begins.
+    convenience init(placeholderFor keys: WatchedKeys, next: Int64) {
+        self.init(id: -1, keys: keys, options: [.noPuts, .noDeletions], next: next, client: NoClient())
+    }
+
     /// Whether events reach it: it was added, and its client keeps up.
     var isFollowing: Bool { source != nil }
 }
@@ -61,17 +66,25 @@ protocol WatchClient: AnyObject {
     func end(_ watch: ClientWatch, _ reason: any Error)
 }
 
+private final class NoClient: WatchClient {
+    func send(_ events: EncodedEvents, _ header: EncodedHeader, to watch: ClientWatch) -> Bool { true }
+    func report(_ header: EncodedHeader, to watch: ClientWatch) {}
+    func end(_ watch: ClientWatch, _ reason: any Error) {}
+}
+
 /// An upstream watch, which several clients may share.
 private final class WatchSource {
     let number: Int
     let keys: WatchedKeys
-    /// The first revision that it has not delivered.
+    /// The first revision that it has not delivered; 0 until the member has said where a watch from now on begins.
     var next: Int64
     /// The latest known revision when it started. Up to there, it replays history.
     let newest: Int64
     var watches: [ClientWatch] = []
     /// Whether the cluster has accepted it.
     var isKnown = false
+    /// Called when the cluster accepts or ends it.
+    var waiting: [() -> Void] = []
 
     init(_ number: Int, _ keys: WatchedKeys, next: Int64, newest: Int64) {
         self.number = number
@@ -81,7 +94,7 @@ private final class WatchSource {
     }
 
     /// Whether it has caught up.
-    var isPresent: Bool { next >= newest }
+    var isPresent: Bool { next >= max(newest, 1) }
 }
 
 /// Coalesces client watches onto upstream watches. It does no I/O; its owner opens and closes the upstream watches.
@@ -119,6 +132,17 @@ final class CoalescedWatches {
         join(watch, best ?? begin(watch.keys, at: min(watch.next, max(newest, 1))))
     }
 
+    /// Attaches `placeholder` to an upstream watch that a member has accepted, and calls `ready` then, or if there can be none. A
+    /// new one has no start revision, which a compaction could overtake on the way.
+    func hold(_ placeholder: ClientWatch, ready: @escaping () -> Void) {
+        let others = byKeys[placeholder.keys] ?? []
+        let source =
+            others.first { $0.isKnown && $0.isPresent && $0.next <= placeholder.next } ?? others.first { $0.next == 0 }
+            ?? begin(placeholder.keys, at: 0)
+        join(placeholder, source)
+        if source.isKnown { ready() } else { source.waiting.append(ready) }
+    }
+
     /// The lowest next revision of the caught-up watches of these keys. A client that starts there can share one of
     /// them.
     func present(of keys: WatchedKeys) -> Int64? {
@@ -132,7 +156,7 @@ final class CoalescedWatches {
     }
 
     private func begin(_ keys: WatchedKeys, at start: Int64) -> WatchSource {
-        let source = WatchSource(nextNumber, keys, next: start, newest: newest)
+        let source = WatchSource(nextNumber, keys, next: start, newest: start == 0 ? 0 : newest)
         nextNumber += 1
         sources[source.number] = source
         byKeys[keys, default: []].append(source)
@@ -177,8 +201,7 @@ final class CoalescedWatches {
         note(revision: Int64(max(batch.header.revision, batch.revision)))
         guard !batch.events.isEmpty else {
             // The first response only confirms the creation.
-            if source.isKnown { reached(batch.header, source) }
-            source.isKnown = true
+            if source.isKnown { reached(batch.header, source) } else { began(source, after: Int64(batch.revision)) }
             return 0
         }
         let end = Int64(batch.revision) + 1
@@ -199,6 +222,19 @@ final class CoalescedWatches {
         source.next = max(source.next, end)
         settle(source)
         return count
+    }
+
+    private func began(_ source: WatchSource, after revision: Int64) {
+        if source.next == 0, revision == 0 {
+            // etcd's proxy does not say where a shared watch begins. Only placeholders are here, and their watches will name it.
+            for watch in source.watches.reversed() { leave(watch, source) }
+            end(source)
+        } else if source.next == 0 {
+            source.next = revision + 1
+            for watch in source.watches { watch.next = max(watch.next, source.next) }
+        }
+        source.isKnown = true
+        for ready in exchange(&source.waiting, with: []) { ready() }
     }
 
     private func reached(_ header: Etcd.ResponseHeader, _ source: WatchSource) {
@@ -240,5 +276,6 @@ final class CoalescedWatches {
                 watch.client.end(watch, reason)
             }
         }
+        for ready in exchange(&source.waiting, with: []) { ready() }
     }
 }

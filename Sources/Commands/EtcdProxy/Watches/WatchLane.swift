@@ -97,7 +97,7 @@ final class WatchLane {
         _ answer: @escaping (RevisionRequests.Answer) -> Void
     ) -> RevisionRequests.Request {
         let before = joined.present(of: keys) ?? 0
-        return revisions.ask(about: keyspace?.full(keys) ?? keys, isExact: !isPast) { [joined] result in
+        return revisions.ask(about: keyspace?.full(keys) ?? keys, isCurrent: !isPast) { [joined] result in
             guard !isPast, case .success(var header) = result else { return answer(result) }
             // Events that arrived during the request need not be replayed for this client. A revision below those
             // delivered earlier means that the store was replaced.
@@ -107,6 +107,8 @@ final class WatchLane {
             answer(.success(header))
         }
     }
+
+    func hold(_ placeholder: ClientWatch, ready: @escaping () -> Void) { joined.hold(placeholder, ready: ready) }
 
     func add(_ watch: ClientWatch, revision: Int) {
         joined.note(revision: Int64(revision))
@@ -161,6 +163,7 @@ final class WatchLane {
 
     private func received(_ batch: Etcd.WatchBatch, from number: Int) {
         leaderless = 0
+        upstream.note(revision: batch.revision)
         let receivers = joined.received(batch, from: number)
         for stream in unflushed { stream.flush() }
         unflushed.removeAll(keepingCapacity: true)

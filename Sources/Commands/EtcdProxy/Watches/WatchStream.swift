@@ -28,6 +28,7 @@ final class WatchStream: StreamHandler, WatchClient {
         var act: (() -> Void)?
         /// What it waits for.
         var lookup: RevisionRequests.Request?
+        var placeholder: ClientWatch?
     }
 
     private let call: StreamCall
@@ -101,8 +102,29 @@ final class WatchStream: StreamHandler, WatchClient {
         steps.append(step)
         step.lookup = lane.askRevision(for: keys, isPast: request.startRevision > 0) {
             [weak self, weak step] result in
+            guard let self, let step, !isOver else { return }
+            if case .success(let now) = result, request.startRevision == 0, !keys.isEmpty {
+                return awaitMember(step, request, keys, now)
+            }
+            step.act = { [unowned self] in answer(request, keys, result) }
+            goOn()
+        }
+    }
+
+    /// A watch from now on is confirmed only once a member has it, so that no compaction can come between.
+    private func awaitMember(
+        _ step: Step, _ request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys, _ now: Etcd.ResponseHeader
+    ) {
+        let placeholder = ClientWatch(placeholderFor: keys, next: Int64(now.revision) + 1)
+        step.placeholder = placeholder
+        lane.hold(placeholder) { [weak self, weak step] in
             guard let self, !isOver else { return }
-            step?.act = { [unowned self] in answer(request, keys, result) }
+            step?.act = { [unowned self] in
+                var header = now
+                header.revision = Int(placeholder.next) - 1
+                answer(request, keys, .success(header))
+                lane.remove(placeholder)
+            }
             goOn()
         }
     }
@@ -310,7 +332,7 @@ final class WatchStream: StreamHandler, WatchClient {
     private func end() {
         guard !isOver else { return }
         isOver = true
-        lane.close(self, watches.values)
+        lane.close(self, watches.values + steps.compactMap(\.placeholder))
         watches = [:]
         share.watchBytes.giveBack(heldBytes)
         heldBytes = 0
