@@ -268,6 +268,21 @@ def test_reads_from_the_cache_are_never_outdated_for_long(member, proxy_to):
     client.close()
 
 
+def test_reads_at_a_fixed_revision_are_cached_until_a_compaction(member, proxy_to):
+    proxy = proxy_to("grpc-proxy", [member.endpoint])
+    client = Client(proxy.endpoint)
+    revision = client.call("KV.Put", key=b"key", value=b"old").header.revision
+
+    def read():
+        return client.call("KV.Range", key=b"key", revision=revision, serializable=True)
+
+    wait_until(lambda: read() and measured(proxy, "cache_hits_total") > 0, "a read from the cache")
+    later = client.call("KV.Put", key=b"key", value=b"new").header.revision
+    assert read().kvs[0].value == b"old" and measured(proxy, "cache_hits_total") == 2
+    client.call("KV.Compact", revision=later)
+    assert read() == Failure("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
+
+
 def test_leased_keys_are_read_without_the_cluster(cluster_with, proxy_to):
     """With --experimental-leasing-prefix, proxies answer linearizable reads from memory, and ask each other before they write."""
     cluster: Cluster = cluster_with(OURS)

@@ -1,6 +1,7 @@
 """What is built on the client library gets through short outages and lost answers, and repeats no write."""
 
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -137,6 +138,36 @@ def test_the_proxy_caches_again_after_the_store_went_back(cluster_with, proxy_to
         return metrics.parse(proxy.get("/proxy/metrics")[1])["etcd_grpc_proxy_cache_hits_total"].value() > 0
 
     wait_until(is_cached, "a read from the cache")
+
+
+def test_nothing_in_the_proxy_outlasts_what_a_restore_has_undone(member, proxy_to):
+    """The upstream watches are quiet, so they themselves have seen nothing that is gone."""
+    proxy = proxy_to("grpc-proxy", [member.endpoint])
+    client, early, late = (Client(proxy.endpoint) for _ in range(3))
+
+    def read() -> list[bytes]:
+        return [pair.value for pair in client.call("KV.Range", key=b"key", serializable=True).kvs]
+
+    def hits() -> float:
+        return metrics.parse(proxy.get("/proxy/metrics")[1])["etcd_grpc_proxy_cache_hits_total"].value()
+
+    wait_until(lambda: read() == [] and hits() > 0, "a read from the cache")
+    first, second = early.watch(), late.watch()
+    first.created(key=b"watched")
+    for _ in range(50):
+        member.put("other")
+    client.call("KV.DeleteRange", key=b"key")
+    before = hits()
+    wait_until(lambda: read() == [] and hits() > before, "a read from the cache at the later revision")
+    second.created(key=b"watched")
+    member.kill()
+    shutil.rmtree(member.data_dir)
+    member.start()
+    assert second.next().canceled
+    member.put("key", "restored")
+    member.put("watched", "restored")
+    wait_until(lambda: read() == [b"restored"], "the write beside the proxy")
+    assert first.events(1)[0].kv.value == b"restored"
 
 
 def test_a_watch_behind_a_gateway_leaves_a_member_without_a_leader(cluster_with, proxy_to):

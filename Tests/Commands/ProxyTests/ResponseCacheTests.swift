@@ -85,19 +85,63 @@ import Testing
         }
     }
 
-    @Test(arguments: [(response: 0, stays: false), (9_000, false), (10_000, true)])
-    func keysAreFollowedWhileThatSavesBytes(response: Int, stays: Bool) {
-        let (keys, bytes) = (Self.key("a"), [UInt8](repeating: 0, count: response))
-        let cache = Self.following(keys)
-        for revision in 2...100 as ClosedRange<Int64> {
-            cache.changed(keys, at: revision)
-            cache.charge(keys, bytes: 20_000, now: 0)
-            cache.note(bytes, to: [1], about: keys, revision: revision, now: 0)
-            _ = cache.answer(to: [1], now: 0)
+    @Test(arguments: [100, 9_000, 10_000, 200_000]) func eventsCostNoMoreThanTheReadsThatTheyServe(response: Int) {
+        let (keys, bytes, event) = (Self.key("a"), [UInt8](repeating: 0, count: response), 20_000)
+        let cache = ResponseCache(processMemory: Self.memory)
+        cache.follow = { [unowned cache] in cache.isWatching($0, after: 1) }
+        var (events, hits) = (0, 0)
+        for revision in 1...500 as ClosedRange<Int64> {
+            if cache.isFollowing {
+                events += event
+                cache.changed(keys, at: revision)
+                cache.charge(keys, bytes: event)
+            }
+            for _ in 0..<2 {
+                if cache.answer(to: [1], now: 0) == nil {
+                    cache.note(bytes, to: [1], about: keys, revision: revision, now: 0)
+                } else {
+                    hits += 1
+                }
+            }
         }
-        #expect(cache.isFollowing == stays)
-        for _ in 0..<2 { cache.note(bytes, to: [1], about: keys, revision: 100, now: ResponseCache.Limit.age) }
-        #expect(cache.isFollowing)
+        #expect(events <= 1_000 * response + CacheWatches.loan + event)
+        #expect((hits >= 499) == (2 * response >= event))
+    }
+
+    @Test(arguments: 0..<50) func aChangeArrivesOnceAndOutdatesWhatItTouches(seed: UInt64) throws {
+        var random = SplitMix64(seed: seed)
+        let cache = ResponseCache(processMemory: Self.memory)
+        var watches: Set<WatchedKeys> = []
+        cache.follow = { [unowned cache] in
+            watches.insert($0)
+            cache.isWatching($0, after: 1)
+        }
+        cache.unfollow = { watches.remove($0) }
+        let reads = (0..<8).map { _ in
+            let first = UInt8.random(in: 1...30, using: &random)
+            let ends = [[], [], [0], [first + 1], [first + 2], [first + 9]]
+            return WatchedKeys(key: [first], rangeEnd: ends.randomElement(using: &random)!)
+        }
+        for revision in 1...40 as ClosedRange<Int64> {
+            for _ in 0..<6 {
+                for keys in reads {
+                    cache.note([], to: keys.key + keys.rangeEnd, about: keys, revision: revision, now: 0)
+                }
+            }
+            let key = WatchedKeys(key: [UInt8(revision)], rangeEnd: [])
+            #expect(watches.count(where: key.overlaps) == (reads.contains(where: key.overlaps) ? 1 : 0))
+            cache.changed(key, at: revision + 1)
+            for keys in reads {
+                #expect((cache.answer(to: keys.key + keys.rangeEnd, now: 0) == nil) == keys.overlaps(key))
+            }
+        }
+    }
+
+    @Test func aWriteAfterARestoreIsNotHidden() {
+        let cache = Self.following(Self.key("a"))
+        cache.note([200], to: [1], about: Self.key("a"), revision: 200, now: 0)
+        cache.wrote(Self.key("a"), at: 3)
+        #expect(cache.answer(to: [1], now: 0) == nil)
     }
 
     @Test func answersAreGivenForAMinuteAfterTheLastSignOfLife() {

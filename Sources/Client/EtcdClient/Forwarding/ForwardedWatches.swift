@@ -39,6 +39,9 @@ package final class ForwardedWatches {
 
     package func remove(_ id: Int) { hub.remove(id) }
 
+    /// Somebody who has seen `revision` relies on the watch, so a restore to an earlier one ends it.
+    package func note(revision: Int64, for id: Int) { hub.note(revision: revision, for: id) }
+
     /// Asks the member how far all watches are.
     package func requestProgress() { hub.requestProgress() }
 

@@ -65,6 +65,8 @@ final class WatchHub {
         stream(of: id)?.remove(id)
     }
 
+    func note(revision: Int64, for id: Int) { stream(of: id)?.note(revision: revision, for: id) }
+
     /// Asks the server how far all watches are.
     func requestProgress() {
         if streams.isEmpty, !isClosed { _ = streamForNewWatches() }

@@ -168,6 +168,11 @@ struct WatchSession {
         return cancel(entry)
     }
 
+    /// The consumer of `id` knows from elsewhere that `revision` exists.
+    mutating func note(revision: Int64, for id: Int) {
+        if let seen = entries[id]?.seen { entries[id]?.seen = max(seen, revision) }
+    }
+
     /// The consumer of `id` cannot keep more: the watch rests.
     mutating func park(_ id: Int) -> [Action] {
         guard let entry = entries[id], !entry.isParked else { return [] }

@@ -52,6 +52,7 @@ final class WatchStream: LastingStreamUser {
 
     func park(_ id: Int) { perform(session.park(id)) }
     func remove(_ id: Int) { perform(session.remove(id)) }
+    func note(revision: Int64, for id: Int) { session.note(revision: revision, for: id) }
     func requestProgress() { perform(session.requestProgress()) }
     func close() { stream.close() }
 

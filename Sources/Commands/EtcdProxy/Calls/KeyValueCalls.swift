@@ -17,6 +17,8 @@ final class KeyValueCalls: @unchecked Sendable {
     /// second.
     private static let ownershipDelay = TimeAmount.seconds(10)
     private var ownsKeysFrom = NIODeadline.distantPast
+    /// What the cache files reads at a fixed revision under. No write changes them, but a compaction or a restore does.
+    private static let history = WatchedKeys.least
     /// The lowest revision that a serializable read may return; nil unless ordering is enabled.
     private var floor: Int?
 
@@ -50,7 +52,7 @@ final class KeyValueCalls: @unchecked Sendable {
             EtcdMethod.put.path: .unary { [self] call, message in put(call, message) },
             EtcdMethod.deleteRange.path: .unary { [self] call, message in delete(call, message) },
             EtcdMethod.txn.path: .unary { [self] call, message in transact(call, message) },
-            EtcdMethod.compact.path: .unary { [self] call, message in calls.pass(.compact, call, message) },
+            EtcdMethod.compact.path: .unary { [self] call, message in compact(call, message) },
             EtcdMethod.leaseTimeToLive.path: .unary { [self] call, message in
                 pass(.leaseTimeToLive, call, message, .timeToLive)
             },
@@ -75,14 +77,14 @@ final class KeyValueCalls: @unchecked Sendable {
             if caller.token == nil, let leased, .now() >= ownsKeysFrom, leased.answer(call, request) { return }
             let asked =
                 keyspace.map { keyspace in Self.encoded { keyspace.full(request).encode(into: &$0) } } ?? message
-            guard request.serializable, request.revision <= 0, isCached || floor != nil else {
+            guard request.serializable, isCached || floor != nil && request.revision <= 0 else {
                 return calls.ask(.range, call, caller, asked) { [self] reply in
                     note([], at: try Etcd.ResponseHeader(ofReply: reply).revision)
                     call.respond(try stripped(reply, .range))
                 }
             }
             let own = WatchedKeys(key: request.key, rangeEnd: request.rangeEnd)
-            let keys = keyspace?.full(own) ?? own
+            let keys = request.revision > 0 ? Self.history : keyspace?.full(own) ?? own
             if isCached { reads.noteMiss() }
             // What is written while the read is in flight need not be in it.
             let least = floor ?? Int(reads.cache.floor(of: keys))
@@ -155,6 +157,13 @@ final class KeyValueCalls: @unchecked Sendable {
             }
             let keys = WatchedKeys(key: request.key, rangeEnd: request.rangeEnd)
             write(.deleteRange, call, .deleteRange(request), [keys], .deleteRange)
+        }
+    }
+
+    private func compact(_ call: UnaryCall, _ message: [UInt8]) {
+        calls.ask(.compact, call, Caller(call.metadata), message) { [self] reply in
+            reads.cache.wrote(Self.history, at: Int64(try Etcd.ResponseHeader(ofReply: reply).revision))
+            call.respond(reply)
         }
     }
 

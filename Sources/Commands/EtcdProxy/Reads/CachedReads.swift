@@ -25,6 +25,9 @@ final class CachedReads {
             followers[keys] = follower
             follower.id = watches.add(key: keys.key, rangeEnd: keys.rangeEnd, from: 0, previous: false, to: follower)
         }
+        cache.relied = { [unowned self] keys, revision in
+            if let id = followers[keys]?.id { watches.note(revision: revision, for: id) }
+        }
         cache.unfollow = { [unowned self] keys in
             if let id = followers.removeValue(forKey: keys)?.id { watches.remove(id) }
         }
@@ -81,15 +84,18 @@ final class CachedReads {
                 isKnown = true
                 reads.cache.isWatching(keys, after: Int64(batch.revision))
             } else if !batch.events.isEmpty {
-                reads.cache.changed(keys, at: Int64(batch.revision))
+                for event in batch.events {
+                    reads.cache.changed(
+                        WatchedKeys(key: Array(event.pair.key), rangeEnd: []), at: Int64(event.revision))
+                }
                 let bytes = batch.events.reduce(0) { $0 + $1.pair.key.count + $1.pair.value.count }
-                reads.cache.charge(keys, bytes: bytes, now: reads.now)
+                reads.cache.charge(keys, bytes: bytes)
             }
         }
 
         func ended(_ error: any Error) {
             reads.followers[keys] = nil
-            reads.cache.isLost(keys)
+            reads.cache.end(keys)
         }
     }
 }

@@ -3,13 +3,12 @@ import EtcdWatch
 /// Caches the responses to repeated serializable reads. It does no I/O; its owner queries the cluster.
 ///
 /// Keys that are read twice are *followed*: an upstream watch reports their changes, which invalidate the cached
-/// responses. A response older than a known change is never cached, whichever member sent it. Events carry values, so keys are
-/// followed only while their events take no more bytes than the responses to their reads.
+/// responses. A response older than a known change is never cached, whichever member sent it.
 final class ResponseCache {
     /// The cache's limits.
     enum Limit {
-        /// The number of cached responses, as in etcd's proxy.
-        static let answers = 2_048
+        /// The number of cached responses: in each of two generations as many as in etcd's proxy.
+        static let answers = 2 * 2_048
         /// They take at most this part of the process's memory, and one of them half of that. etcd's proxy has no such limit, and it is
         /// the large lists that a thin link cannot fetch again and again.
         static let memoryPart = 8
@@ -19,13 +18,12 @@ final class ResponseCache {
         /// How long a response is served after it or the last sign of life of the watches came, in milliseconds. This bounds
         /// staleness while no member is reachable.
         static let age: Int64 = 60_000
-        /// The bytes of events that followed keys may cost beyond one response: a burst of small changes.
-        static let credit = 64 << 10
     }
 
     private struct Entry {
         var bytes: [UInt8]
         var keys: WatchedKeys
+        var watch: WatchedKeys
         var revision: Int64
         var time: Int64
     }
@@ -35,13 +33,9 @@ final class ResponseCache {
         var number: Int32
         /// The lowest revision that a response may have.
         var floor: Int64
-        /// Whether the watch is established, so that every later change is reported.
-        var isWatched = false
+        /// The keys of the watch that reports their changes.
+        var watch: WatchedKeys
         var requests: Set<[UInt8]> = []
-        /// The bytes of events that may still come without another read.
-        var credit = Limit.credit
-
-        mutating func noteResponse(bytes: Int) { credit = max(credit, min(credit, Limit.credit) + bytes) }
     }
 
     /// The bytes that one generation may hold.
@@ -50,10 +44,10 @@ final class ResponseCache {
     private var young: [[UInt8]: Entry] = [:]
     private var old: [[UInt8]: Entry] = [:]
     private var youngBytes = 0
-    /// Keys that were recently read once.
-    private var readOnce: Set<WatchedKeys> = []
-    /// Keys whose events have cost too much, and until when they are not followed again.
-    private var costly: [WatchedKeys: Int64] = [:]
+    /// Keys that were recently read, and the bytes that their next reads must take before they are followed: none, unless their
+    /// events have cost too much.
+    private var debts: [WatchedKeys: Int] = [:]
+    private var watches = CacheWatches()
     private var followed: [WatchedKeys: Followed] = [:]
     private var ranges = IntervalTree()
     /// The ranges in the tree, by their values there.
@@ -67,6 +61,8 @@ final class ResponseCache {
 
     /// Starts watching keys.
     var follow: (WatchedKeys) -> Void = { _ in }
+    /// A response at this revision relies on a watch, which must end if the store goes back before that.
+    var relied: (_ watch: WatchedKeys, _ revision: Int64) -> Void = { _, _ in }
     /// Stops watching them.
     var unfollow: (WatchedKeys) -> Void = { _ in }
 
@@ -89,7 +85,7 @@ final class ResponseCache {
 
     private func serve(_ answer: Entry, now: Int64) -> [UInt8]? {
         guard now - max(answer.time, confirmedAt) < Limit.age else { return nil }
-        followed[answer.keys]?.noteResponse(bytes: answer.bytes.count)
+        watches.noteResponse(bytes: answer.bytes.count, for: answer.watch)
         return answer.bytes
     }
 
@@ -105,24 +101,30 @@ final class ResponseCache {
     ) {
         note(revision: revision)
         // An empty range cannot be watched.
-        guard !keys.isEmpty, now >= costly[keys] ?? .min else { return }
-        defer { followed[keys]?.noteResponse(bytes: bytes.count) }
-        guard let known = followed[keys] else {
-            if readOnce.remove(keys) == nil {
-                if readOnce.count >= Limit.answers { readOnce = [] }
-                readOnce.insert(keys)
-            } else {
-                begin(keys)
-            }
-            return
-        }
+        guard !keys.isEmpty else { return }
+        if followed[keys] == nil, isWorthFollowing(keys, bytes: bytes.count) { begin(keys) }
+        guard let known = followed[keys] else { return }
+        watches.noteResponse(bytes: bytes.count, for: known.watch)
         guard revision >= known.floor else { return }
         // A member that lags must not undo what this response shows.
         followed[keys]?.floor = revision
-        guard known.isWatched, bytes.count <= generationBytes else { return }
+        guard watches.isEstablished(known.watch), bytes.count <= generationBytes else { return }
         forget(request)
         followed[keys]?.requests.insert(request)
-        insert(Entry(bytes: bytes, keys: keys, revision: revision, time: now), for: request)
+        relied(known.watch, revision)
+        insert(Entry(bytes: bytes, keys: keys, watch: known.watch, revision: revision, time: now), for: request)
+    }
+
+    private func isWorthFollowing(_ keys: WatchedKeys, bytes: Int) -> Bool {
+        let debt = debts.removeValue(forKey: keys)
+        if let debt, debt <= bytes { return true }
+        note(debt: debt.map { $0 - bytes } ?? 0, of: keys)
+        return false
+    }
+
+    private func note(debt: Int, of keys: WatchedKeys) {
+        if debts.count >= Limit.answers { debts = [:] }
+        debts[keys] = debt
     }
 
     private func insert(_ answer: Entry, for request: [UInt8]) {
@@ -134,11 +136,11 @@ final class ResponseCache {
     /// Evicts the old generation, and stops following keys that have no response left.
     private func grow() {
         for (request, answer) in old { followed[answer.keys]?.requests.remove(request) }
-        let unused = followed.filter { $0.value.requests.isEmpty && $0.value.isWatched }.keys
+        let unused = followed.filter { $0.value.requests.isEmpty && watches.isEstablished($0.value.watch) }.keys
         old = young
         young = [:]
         youngBytes = 0
-        for keys in unused { end(keys) }
+        for keys in unused { remove(keys) }
     }
 
     private func forget(_ request: [UInt8]) {
@@ -151,75 +153,77 @@ final class ResponseCache {
     private func begin(_ keys: WatchedKeys) {
         if followed.count >= Limit.answers { grow() }
         guard followed.count < Limit.answers else { return }
-        let one = Followed(number: nextNumber, floor: newest)
+        let (watch, replaced) = watches.watch(for: keys)
+        for narrower in replaced { end(narrower) }
+        let one = Followed(number: nextNumber, floor: newest, watch: watch)
         nextNumber &+= 1
         if !keys.rangeEnd.isEmpty {
             _ = ranges.insert(start: keys.key, end: keys.rangeEnd == [0] ? nil : keys.rangeEnd, value: one.number)
             rangesByNumber[one.number] = keys
         }
         followed[keys] = one
-        follow(keys)
-    }
-
-    private func end(_ keys: WatchedKeys) {
-        remove(keys)
-        unfollow(keys)
+        let isNew = !watches.has(watch)
+        watches.add(keys, to: watch)
+        if isNew { follow(watch) }
     }
 
     private func remove(_ keys: WatchedKeys) {
         guard let one = followed.removeValue(forKey: keys) else { return }
         for request in one.requests { forget(request) }
+        watches.remove(keys, from: one.watch)
+        if !watches.has(one.watch) { unfollow(one.watch) }
         guard !keys.rangeEnd.isEmpty else { return }
         ranges.remove(start: keys.key, end: keys.rangeEnd == [0] ? nil : keys.rangeEnd)
         rangesByNumber[one.number] = nil
     }
 
-    /// The watch of `keys` reports every change after `revision`.
-    func isWatching(_ keys: WatchedKeys, after revision: Int64) {
-        guard var one = followed[keys] else { return }
-        one.isWatched = true
+    /// `watch` reports every change after `revision`.
+    func isWatching(_ watch: WatchedKeys, after revision: Int64) {
+        note(revision: revision)
+        watches.establish(watch)
         // Earlier changes would not be reported.
-        one.floor = max(one.floor, revision)
-        followed[keys] = one
+        for keys in watches.served(by: watch) { raiseFloor(of: keys, to: revision, forgettingAll: false) }
     }
 
-    /// The watch of `keys` has ended.
-    func isLost(_ keys: WatchedKeys) { remove(keys) }
+    /// `watch` has ended, or is to end.
+    func end(_ watch: WatchedKeys) { for keys in watches.served(by: watch) { remove(keys) } }
 
-    /// The watch of `keys` has brought events of so many bytes.
-    func charge(_ keys: WatchedKeys, bytes: Int, now: Int64) {
-        followed[keys]?.credit -= bytes
-        guard followed[keys]?.credit ?? 0 < 0 else { return }
-        if costly.count >= Limit.answers { costly = [:] }
-        costly[keys] = now + Limit.age
-        end(keys)
-    }
-
-    /// Some of `keys` have changed at `revision`.
-    func changed(_ keys: WatchedKeys, at revision: Int64) {
-        guard let one = followed[keys] else { return }
-        followed[keys]?.floor = max(one.floor, revision)
-        for request in one.requests where (young[request] ?? old[request])?.revision ?? 0 < revision {
-            forget(request)
-            followed[keys]?.requests.remove(request)
-        }
+    /// `watch` has brought events of so many bytes.
+    func charge(_ watch: WatchedKeys, bytes: Int) {
+        guard let debt = watches.noteEvents(bytes: bytes, of: watch) else { return }
+        for keys in watches.served(by: watch) { note(debt: debt, of: keys) }
+        end(watch)
     }
 
     /// A client has seen `revision`.
     func note(revision: Int64) { newest = max(newest, revision) }
 
-    /// A client has written these keys, and its later reads must see that.
+    /// Some of `keys` have changed at `revision`.
+    func changed(_ keys: WatchedKeys, at revision: Int64) {
+        note(revision: revision)
+        for other in followedKeys(overlapping: keys) { raiseFloor(of: other, to: revision, forgettingAll: false) }
+    }
+
+    /// A client has written these keys, and its later reads must see that, even if a restore has made revisions go back.
     func wrote(_ keys: WatchedKeys, at revision: Int64) {
         note(revision: revision)
-        guard keys.rangeEnd.isEmpty else {
-            for other in followed.keys where other.overlaps(keys) { changed(other, at: revision) }
-            return
-        }
-        changed(keys, at: revision)
-        guard !ranges.isEmpty else { return }
+        for other in followedKeys(overlapping: keys) { raiseFloor(of: other, to: revision, forgettingAll: true) }
+    }
+
+    private func followedKeys(overlapping keys: WatchedKeys) -> [WatchedKeys] {
+        guard keys.rangeEnd.isEmpty else { return followed.keys.filter(keys.overlaps) }
         var numbers: [Int32] = []
-        ranges.appendValues(containing: keys.key, to: &numbers)
-        for number in numbers { if let range = rangesByNumber[number] { changed(range, at: revision) } }
+        if !ranges.isEmpty { ranges.appendValues(containing: keys.key, to: &numbers) }
+        return [keys] + numbers.compactMap { rangesByNumber[$0] }
+    }
+
+    private func raiseFloor(of keys: WatchedKeys, to revision: Int64, forgettingAll: Bool) {
+        guard let one = followed[keys] else { return }
+        followed[keys]?.floor = max(one.floor, revision)
+        for request in one.requests where forgettingAll || (young[request] ?? old[request])?.revision ?? 0 < revision {
+            forget(request)
+            followed[keys]?.requests.remove(request)
+        }
     }
 
     /// The store has gone back to `revision`.
@@ -230,18 +234,7 @@ final class ResponseCache {
 
     /// Empties the cache.
     func clear() {
-        for keys in followed.keys { end(keys) }
-        readOnce = []
-    }
-}
-
-extension WatchedKeys {
-    /// Whether some key is in both.
-    fileprivate func overlaps(_ other: WatchedKeys) -> Bool { !isBefore(other) && !other.isBefore(self) }
-
-    /// Whether all of these come before the others.
-    private func isBefore(_ other: WatchedKeys) -> Bool {
-        if rangeEnd.isEmpty { return key.lexicographicallyPrecedes(other.key) }
-        return rangeEnd != [0] && !other.key.lexicographicallyPrecedes(rangeEnd)
+        for watch in watches.all { end(watch) }
+        debts = [:]
     }
 }

@@ -105,6 +105,8 @@ private final class WatchSource {
 final class CoalescedWatches {
     /// Opens an upstream watch with this number and start revision.
     var open: (_ number: Int, _ keys: WatchedKeys, _ start: Int64) -> Void = { _, _, _ in }
+    /// A client of one has seen this revision, so it must end if the store goes back before that.
+    var relied: (_ number: Int, _ revision: Int64) -> Void = { _, _ in }
     /// Closes one.
     var close: (_ number: Int) -> Void = { _ in }
 
@@ -169,6 +171,7 @@ final class CoalescedWatches {
         watch.index = source.watches.count
         source.watches.append(watch)
         watchCount += 1
+        if watch.next > source.next { relied(source.number, min(watch.next - 1, newest)) }
     }
 
     private func leave(_ watch: ClientWatch, _ source: WatchSource) {
@@ -260,17 +263,20 @@ final class CoalescedWatches {
         if source.watches.isEmpty, sources[source.number] != nil { end(source) }
     }
 
+    /// Perhaps only other watches had seen what a restore has undone, or needed the compacted revisions. If the source did not need
+    /// those either, the store was replaced.
+    private static func outlasts(_ end: Etcd.WatchCompactedError, _ watch: ClientWatch, _ source: WatchSource) -> Bool {
+        if end.wasRestored { return watch.next - 1 <= end.revision }
+        return source.next < end.revision && watch.next >= end.revision
+    }
+
     /// The cluster has cancelled an upstream watch.
     func ended(_ number: Int, _ reason: any Error) {
         guard let source = sources[number] else { return }
         forget(source)
         for watch in source.watches.reversed() {
             leave(watch, source)
-            // Perhaps only other watches needed the compacted revisions. If the source did not need them either, the
-            // store was replaced.
-            if let compaction = reason as? Etcd.WatchCompactedError, source.next < compaction.revision,
-                watch.next >= compaction.revision
-            {
+            if let compaction = reason as? Etcd.WatchCompactedError, Self.outlasts(compaction, watch, source) {
                 add(watch)
             } else {
                 watch.client.end(watch, reason)

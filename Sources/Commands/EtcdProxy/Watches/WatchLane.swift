@@ -59,6 +59,9 @@ final class WatchLane {
             sources[number] = source
             endLingerer()
         }
+        joined.relied = { [unowned self] number, revision in
+            if let id = sources[number]?.id { watches.note(revision: revision, for: id) }
+        }
         joined.close = { [unowned self] number in
             guard let id = sources.removeValue(forKey: number)?.id else { return }
             guard sources.isEmpty else { return watches.remove(id) }
