@@ -94,7 +94,7 @@ import Testing
             if cache.isFollowing {
                 events += event
                 cache.changed(keys, at: revision)
-                cache.charge(keys, bytes: event)
+                cache.charge(keys, bytes: event, for: keys)
             }
             for _ in 0..<2 {
                 if cache.answer(to: [1], now: 0) == nil {
@@ -108,7 +108,7 @@ import Testing
         #expect((hits >= 499) == (2 * response >= event))
     }
 
-    @Test(arguments: 0..<50) func aChangeArrivesOnceAndOutdatesWhatItTouches(seed: UInt64) throws {
+    @Test(arguments: 0..<50) func aChangeArrivesOnceForAllRangesAndOutdatesWhatItTouches(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let cache = ResponseCache(processMemory: Self.memory)
         var watches: Set<WatchedKeys> = []
@@ -129,12 +129,38 @@ import Testing
                 }
             }
             let key = WatchedKeys(key: [UInt8(revision)], rangeEnd: [])
-            #expect(watches.count(where: key.overlaps) == (reads.contains(where: key.overlaps) ? 1 : 0))
+            #expect(watches.count { $0 != key && $0.overlaps(key) } <= 1)
+            #expect(watches.contains(where: key.overlaps) == reads.contains(where: key.overlaps))
             cache.changed(key, at: revision + 1)
             for keys in reads {
                 #expect((cache.answer(to: keys.key + keys.rangeEnd, now: 0) == nil) == keys.overlaps(key))
             }
         }
+    }
+
+    @Test func aCostlyRangeDoesNotKeepOtherKeysOutOfTheCache() {
+        let cache = ResponseCache(processMemory: Self.memory)
+        cache.follow = { [unowned cache] in cache.isWatching($0, after: 1) }
+        let (all, part, key) = (
+            WatchedKeys(key: [1], rangeEnd: [0]), WatchedKeys(key: [2], rangeEnd: [3]),
+            WatchedKeys(key: [4], rangeEnd: [])
+        )
+        func read() { for keys in [all, part, key] { cache.note([], to: keys.key, about: keys, revision: 1, now: 0) } }
+        func cached() -> [Bool] { [all, part, key].map { cache.answer(to: $0.key, now: 0) != nil } }
+        for _ in 0..<2 { read() }
+        cache.charge(all, bytes: 1 << 20, for: Self.key("other"))
+        #expect(cached() == [false, false, true])
+        read()
+        #expect(cached() == [false, true, true])
+    }
+
+    @Test func aLinearizableReadOvertakesTheWatch() {
+        let cache = Self.following(Self.key("a"))
+        for request in [[1], [2]] as [[UInt8]] {
+            cache.note([5], to: request, about: Self.key("a"), revision: 5, now: 0)
+        }
+        cache.refresh([6], to: [1], about: Self.key("a"), revision: 6, now: 0)
+        #expect(cache.answer(to: [1], now: 0) == [6] && cache.answer(to: [2], now: 0) == nil)
     }
 
     @Test func aWriteAfterARestoreIsNotHidden() {

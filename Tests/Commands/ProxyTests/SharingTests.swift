@@ -50,6 +50,21 @@ import Testing
         #expect(slots.take(slots.next()) { _ in .max } == 1)
     }
 
+    @Test func missesOfALargeResponseShareAFetchThatBeganAfterThem() throws {
+        var misses = CoalescedMisses<String>()
+        for (bytes, isLarge) in [(1 << 20, true), (100, false)] {
+            misses.note(bytes: bytes, of: [1])
+            #expect(misses.isLarge([1]) == isLarge)
+        }
+        let tickets = ["first", "second", "gone", "third"].map { misses.add($0, for: [1]) }
+        #expect(tickets.map { $0 == nil } == [true, false, false, false])
+        misses.cancel(try #require(tickets[2]), for: [1])
+        #expect(misses.finish([1]) { _ in false } == ["second", "third"])
+        #expect(misses.add("from the cache", for: [1]) != nil)
+        #expect(misses.finish([1]) { _ in true }.isEmpty)
+        #expect(misses.add("alone again", for: [1]) == nil)
+    }
+
     @Test func whoAsksMeanwhileSharesTheNextQuestion() {
         var open: [(Int) -> Void] = []
         var heard: [Int] = []

@@ -9,6 +9,9 @@ final class KeyValueCalls: @unchecked Sendable {
     private let calls: PassedCalls
     private let keyspace: Keyspace?
     private let reads: CachedReads
+    private var misses = CoalescedMisses<UnaryCall>()
+    /// How long a shared fetch may take: as long as its response would stay in the cache without a member.
+    private static let sharedTimeout = TimeAmount.milliseconds(ResponseCache.Limit.age)
     /// Nil unless leasing is enabled.
     private var leased: LeasingReads?
     /// Whether auth was enabled at the last check.
@@ -77,23 +80,79 @@ final class KeyValueCalls: @unchecked Sendable {
             if caller.token == nil, let leased, .now() >= ownsKeysFrom, leased.answer(call, request) { return }
             let asked =
                 keyspace.map { keyspace in Self.encoded { keyspace.full(request).encode(into: &$0) } } ?? message
-            guard request.serializable, isCached || floor != nil && request.revision <= 0 else {
-                return calls.ask(.range, call, caller, asked) { [self] reply in
-                    note([], at: try Etcd.ResponseHeader(ofReply: reply).revision)
-                    call.respond(try stripped(reply, .range))
-                }
-            }
             let own = WatchedKeys(key: request.key, rangeEnd: request.rangeEnd)
             let keys = request.revision > 0 ? Self.history : keyspace?.full(own) ?? own
-            if isCached { reads.noteMiss() }
-            // What is written while the read is in flight need not be in it.
-            let least = floor ?? Int(reads.cache.floor(of: keys))
-            ask(call, caller, asked, from: least, Tour()) {
-                [self] answer, revision in
-                note([], at: revision)
-                if isCached { reads.note(answer, to: message, about: keys, revision: Int64(revision)) }
+            guard request.serializable, isCached || floor != nil && request.revision <= 0 else {
+                return calls.ask(.range, call, caller, asked) { [self] reply in
+                    let (answer, revision) = (
+                        try stripped(reply, .range), try Etcd.ResponseHeader(ofReply: reply).revision
+                    )
+                    note([], at: revision)
+                    if isCached, reads.cache.isFollowing, request.revision <= 0 {
+                        var local = request
+                        local.serializable = true
+                        reads.refresh(
+                            answer, to: Self.encoded { local.encode(into: &$0) }, about: keys, revision: Int64(revision)
+                        )
+                    }
+                    call.respond(answer)
+                }
             }
+            if isCached { reads.noteMiss() }
+            let read = LocalRead(message: message, asked: asked, keys: keys, isCached: isCached)
+            guard isCached, misses.isLarge(message) else { return fetch(read, for: call) }
+            guard let ticket = misses.add(call, for: message) else { return fetch(read, sharedBy: [call]) }
+            call.onCancel { [self] _ in misses.cancel(ticket, for: message) }
         }
+    }
+
+    /// A serializable read that goes to a member.
+    private struct LocalRead {
+        /// As the client sent it, and as the member gets it.
+        var message: [UInt8]
+        var asked: [UInt8]
+        var keys: WatchedKeys
+        var isCached: Bool
+    }
+
+    private func fetch(_ read: LocalRead, for call: UnaryCall) {
+        // What is written while the read is in flight need not be in it.
+        let least = floor ?? Int(reads.cache.floor(of: read.keys))
+        ask(call, Caller(call.metadata), read.asked, from: least, Tour()) { [self] in note($0, at: $1, to: read) }
+    }
+
+    /// The fetch outlasts its readers' deadlines, since the next ones need it. After a failure or an old response, each asks for itself.
+    private func fetch(_ read: LocalRead, sharedBy readers: [UnaryCall]) {
+        let least = Int(reads.cache.floor(of: read.keys))
+        calls.upstream.call(.range, read.asked, as: Caller(), isRepeatable: true, deadline: .now() + Self.sharedTimeout)
+        {
+            [self] result in
+            var shared: [UInt8]?
+            if let reply = try? result.get(), reply.count <= calls.limits.received,
+                let answer = try? stripped(reply, .range),
+                let revision = try? Etcd.ResponseHeader(ofReply: reply).revision
+            {
+                note(answer, at: revision, to: read)
+                if revision >= least { shared = answer }
+            }
+            for call in readers where !call.isCancelled {
+                if let shared { call.respond(shared) } else { fetch(read, for: call) }
+            }
+            let rest = misses.finish(read.message) { [reads] call in
+                guard let reply = reads.answer(to: read.message) else { return false }
+                call.respond(reply)
+                return true
+            }
+            if !rest.isEmpty { fetch(read, sharedBy: rest) }
+            calls.upstream.flush()
+        }
+    }
+
+    private func note(_ answer: [UInt8], at revision: Int, to read: LocalRead) {
+        note([], at: revision)
+        guard read.isCached else { return }
+        misses.note(bytes: answer.count, of: read.message)
+        reads.note(answer, to: read.message, about: read.keys, revision: Int64(revision))
     }
 
     /// Asks each member in turn until a response has the revision `least`. Unless ordering is enabled, an older one is better than none.
@@ -139,11 +198,25 @@ final class KeyValueCalls: @unchecked Sendable {
 
     // MARK: Writes
 
-    /// Whether it matters which keys a request writes.
-    private var looksAtWrites: Bool { keyspace != nil || leased != nil || reads.cache.isFollowing }
+    /// Whether a write must be decoded before it is sent.
+    private var looksAtWrites: Bool { keyspace != nil || leased != nil }
+
+    /// Forwards a write unchanged. The cache may have begun to follow its keys by the time of the response.
+    private func pass(
+        _ method: EtcdMethod, _ call: UnaryCall, _ message: [UInt8],
+        writing keys: @escaping (UnsafeRawBufferPointer) throws -> [WatchedKeys]
+    ) {
+        calls.ask(method, call, Caller(call.metadata), message) { [self] reply in
+            let written = reads.cache.isFollowing ? try message.withUnsafeBytes(keys) : []
+            note(written, at: try Etcd.ResponseHeader(ofReply: reply).revision)
+            call.respond(reply)
+        }
+    }
 
     private func put(_ call: UnaryCall, _ message: [UInt8]) {
-        guard looksAtWrites else { return pass(.put, call, message, .put) }
+        guard looksAtWrites else {
+            return pass(.put, call, message) { [WatchedKeys(key: try PutRequest(decoding: $0).key, rangeEnd: [])] }
+        }
         answering(call) {
             let request = try message.withUnsafeBytes { bytes throws(WireError) in try PutRequest(decoding: bytes) }
             write(.put, call, .put(request), [WatchedKeys(key: request.key, rangeEnd: [])], .put)
@@ -168,7 +241,7 @@ final class KeyValueCalls: @unchecked Sendable {
     }
 
     private func transact(_ call: UnaryCall, _ message: [UInt8]) {
-        guard looksAtWrites else { return pass(.txn, call, message, .transaction) }
+        guard looksAtWrites else { return pass(.txn, call, message) { try TxnRequest(decoding: $0).writtenKeys } }
         answering(call) {
             let request = try message.withUnsafeBytes { bytes throws(WireError) in try TxnRequest(decoding: bytes) }
             if Caller(call.metadata).token == nil, let reply = leased?.response(to: request) {

@@ -22,7 +22,7 @@ final class PassedCalls: @unchecked Sendable {
     private static let smallResponse = 16 << 10
 
     let upstream: Upstream
-    private let limits: Limits
+    let limits: Limits
 
     init(_ upstream: Upstream, _ limits: Limits) {
         self.upstream = upstream

@@ -1,6 +1,6 @@
 /// The upstream watches that keep the cache up to date. It does no I/O.
 ///
-/// Events carry values, which nobody has asked for. So no two watches overlap, and each lasts only while its events take no more
+/// Events carry values, which nobody has asked for. So no two watches of ranges overlap, and each lasts only while its events take no more
 /// bytes than the responses to the reads that it serves.
 struct CacheWatches {
     /// The bytes of events that a new watch is lent: a burst of small changes.
@@ -25,9 +25,10 @@ struct CacheWatches {
     func isEstablished(_ watch: WatchedKeys) -> Bool { watches[watch]?.isEstablished == true }
     func served(by watch: WatchedKeys) -> Set<WatchedKeys> { watches[watch]?.served ?? [] }
 
-    /// The watch that would serve `keys`, and the narrower ones that it replaces.
+    /// The watch that would serve `keys`, and the narrower ones that it replaces. A single key has its own, which no other can make costly.
     func watch(for keys: WatchedKeys) -> (watch: WatchedKeys, replaced: [WatchedKeys]) {
-        let touched = watches.keys.filter(keys.overlaps)
+        if keys.rangeEnd.isEmpty { return (keys, []) }
+        let touched = watches.keys.filter { !$0.rangeEnd.isEmpty && $0.overlaps(keys) }
         let watch = touched.reduce(keys) { $0.union($1) }
         return (watch, touched.filter { $0 != watch })
     }
@@ -67,9 +68,8 @@ extension WatchedKeys {
         return rangeEnd != [0] && !other.key.lexicographicallyPrecedes(rangeEnd)
     }
 
-    /// The keys of both, which must overlap.
+    /// The keys of two ranges that overlap.
     fileprivate func union(_ other: WatchedKeys) -> WatchedKeys {
-        if rangeEnd.isEmpty || other.rangeEnd.isEmpty { return rangeEnd.isEmpty ? other : self }
         let endsFirst = other.rangeEnd == [0] || rangeEnd != [0] && rangeEnd.lexicographicallyPrecedes(other.rangeEnd)
         return WatchedKeys(
             key: key.lexicographicallyPrecedes(other.key) ? key : other.key,

@@ -67,6 +67,10 @@ final class CachedReads {
         metrics.cachedResponses.set(cache.count)
     }
 
+    func refresh(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) {
+        cache.refresh(reply, to: request, about: keys, revision: revision, now: now)
+    }
+
     /// Follows the changes of some keys.
     private final class Follower: ForwardedWatchReceiver {
         private let keys: WatchedKeys
@@ -85,11 +89,10 @@ final class CachedReads {
                 reads.cache.isWatching(keys, after: Int64(batch.revision))
             } else if !batch.events.isEmpty {
                 for event in batch.events {
-                    reads.cache.changed(
-                        WatchedKeys(key: Array(event.pair.key), rangeEnd: []), at: Int64(event.revision))
+                    let key = WatchedKeys(key: Array(event.pair.key), rangeEnd: [])
+                    reads.cache.changed(key, at: Int64(event.revision))
+                    reads.cache.charge(keys, bytes: event.pair.key.count + event.pair.value.count, for: key)
                 }
-                let bytes = batch.events.reduce(0) { $0 + $1.pair.key.count + $1.pair.value.count }
-                reads.cache.charge(keys, bytes: bytes)
             }
         }
 

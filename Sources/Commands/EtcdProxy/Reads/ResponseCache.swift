@@ -115,6 +115,13 @@ final class ResponseCache {
         insert(Entry(bytes: bytes, keys: keys, watch: known.watch, revision: revision, time: now), for: request)
     }
 
+    /// Records what a linearizable read has shown as the response to the serializable `request`, which must not show less.
+    func refresh(_ bytes: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64, now: Int64) {
+        guard followed[keys] != nil else { return }
+        raiseFloor(of: keys, to: revision, forgettingAll: false)
+        note(bytes, to: request, about: keys, revision: revision, now: now)
+    }
+
     private func isWorthFollowing(_ keys: WatchedKeys, bytes: Int) -> Bool {
         let debt = debts.removeValue(forKey: keys)
         if let debt, debt <= bytes { return true }
@@ -188,10 +195,10 @@ final class ResponseCache {
     /// `watch` has ended, or is to end.
     func end(_ watch: WatchedKeys) { for keys in watches.served(by: watch) { remove(keys) } }
 
-    /// `watch` has brought events of so many bytes.
-    func charge(_ watch: WatchedKeys, bytes: Int) {
+    /// `watch` has brought an event of so many bytes for `key`. If that ends it, only the reads that contain the key are in debt.
+    func charge(_ watch: WatchedKeys, bytes: Int, for key: WatchedKeys) {
         guard let debt = watches.noteEvents(bytes: bytes, of: watch) else { return }
-        for keys in watches.served(by: watch) { note(debt: debt, of: keys) }
+        for keys in watches.served(by: watch) { note(debt: keys.overlaps(key) ? debt : 0, of: keys) }
         end(watch)
     }
 
