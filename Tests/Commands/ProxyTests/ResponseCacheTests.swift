@@ -176,6 +176,9 @@ import Testing
         #expect(cache.answer(to: [1], now: 60_999) == [5] && cache.answer(to: [1], now: 61_000) == nil)
         cache.confirm(now: 50_000)
         #expect(cache.answer(to: [1], now: 109_999) == [5] && cache.answer(to: [1], now: 110_000) == nil)
+        cache.noteInterruption()
+        cache.confirm(now: 100_000)
+        #expect(cache.answer(to: [1], now: 109_999) == [5] && cache.answer(to: [1], now: 110_000) == nil)
     }
 
     /// Members lag, watches lag, and clients write through the proxy and beside it. Still no client is shown less than it wrote

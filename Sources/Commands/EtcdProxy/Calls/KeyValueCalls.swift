@@ -123,6 +123,7 @@ final class KeyValueCalls: @unchecked Sendable {
 
     /// The fetch outlasts its readers' deadlines, since the next ones need it. After a failure or an old response, each asks for itself.
     private func fetch(_ read: LocalRead, sharedBy readers: [UnaryCall]) {
+        reads.cache.expect(read.keys)
         let least = Int(reads.cache.floor(of: read.keys))
         calls.upstream.call(.range, read.asked, as: Caller(), isRepeatable: true, deadline: .now() + Self.sharedTimeout)
         {

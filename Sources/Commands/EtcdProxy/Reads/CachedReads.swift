@@ -10,7 +10,8 @@ final class CachedReads {
     private let forwarder: Forwarder
     private lazy var watches = ForwardedWatches(
         fields: [], over: forwarder, progressed: { [weak self] _ in self?.confirm() },
-        failed: { [weak self] error in if error.refusesCaller { self?.clear() } })
+        failed: { [weak self] error in if error.refusesCaller { self?.clear() } else { self?.cache.noteInterruption() }
+        })
     private let revisions: RevisionRequests
     private var askedAt = Int64.min / 2
     private var followers: [WatchedKeys: Follower] = [:]

@@ -26,6 +26,8 @@ final class ResponseCache {
         var watch: WatchedKeys
         var revision: Int64
         var time: Int64
+        /// Whether it is younger than the watches' stream, so that their progress vouches for it.
+        var isCovered = true
     }
 
     /// Keys that are watched.
@@ -84,9 +86,22 @@ final class ResponseCache {
     }
 
     private func serve(_ answer: Entry, now: Int64) -> [UInt8]? {
-        guard now - max(answer.time, confirmedAt) < Limit.age else { return nil }
+        guard now - validTime(of: answer) < Limit.age else { return nil }
         watches.noteResponse(bytes: answer.bytes.count, for: answer.watch)
         return answer.bytes
+    }
+
+    private func validTime(of answer: Entry) -> Int64 { answer.isCovered ? max(answer.time, confirmedAt) : answer.time }
+
+    /// The watches' stream has ended. They will resume, but cannot tell a restored store that has passed the old revision from the
+    /// old one, so the responses so far expire.
+    func noteInterruption() {
+        func uncovered(_ answer: Entry) -> Entry {
+            var answer = answer
+            (answer.time, answer.isCovered) = (validTime(of: answer), false)
+            return answer
+        }
+        (young, old) = (young.mapValues(uncovered), old.mapValues(uncovered))
     }
 
     /// A member has reported the progress of all watches, so they have missed no change.
@@ -120,6 +135,11 @@ final class ResponseCache {
         guard followed[keys] != nil else { return }
         raiseFloor(of: keys, to: revision, forgettingAll: false)
         note(bytes, to: request, about: keys, revision: revision, now: now)
+    }
+
+    /// Follows keys that are known to be read again and again, so that the very next response can be cached.
+    func expect(_ keys: WatchedKeys) {
+        if followed[keys] == nil, !keys.isEmpty, debts[keys] ?? 0 == 0 { begin(keys) }
     }
 
     private func isWorthFollowing(_ keys: WatchedKeys, bytes: Int) -> Bool {
