@@ -159,8 +159,9 @@ import Testing
         for request in [[1], [2]] as [[UInt8]] {
             cache.note([5], to: request, about: Self.key("a"), revision: 5, now: 0)
         }
-        cache.refresh([6], to: [1], about: Self.key("a"), revision: 6, now: 0)
-        #expect(cache.answer(to: [1], now: 0) == [6] && cache.answer(to: [2], now: 0) == nil)
+        cache.refresh([6], to: [1], revision: 6, now: 0)
+        cache.note([5], to: [1], about: Self.key("a"), revision: 5, now: 0)
+        #expect(cache.answer(to: [1], now: 0) == [6] && cache.answer(to: [2], now: 0) == [5])
     }
 
     @Test func aWriteAfterARestoreIsNotHidden() {

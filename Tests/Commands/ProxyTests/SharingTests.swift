@@ -50,19 +50,22 @@ import Testing
         #expect(slots.take(slots.next()) { _ in .max } == 1)
     }
 
-    @Test func missesOfALargeResponseShareAFetchThatBeganAfterThem() throws {
+    @Test func missesOfALargeResponseShareAFetchUntilItsKeysChangeOrAllHaveLeft() {
         var misses = CoalescedMisses<String>()
         for (bytes, isLarge) in [(1 << 20, true), (100, false)] {
             misses.note(bytes: bytes, of: [1])
             #expect(misses.isLarge([1]) == isLarge)
         }
-        let tickets = ["first", "second", "gone", "third"].map { misses.add($0, for: [1]) }
-        #expect(tickets.map { $0 == nil } == [true, false, false, false])
-        misses.cancel(try #require(tickets[2]), for: [1])
-        #expect(misses.finish([1]) { _ in false } == ["second", "third"])
-        #expect(misses.add("from the cache", for: [1]) != nil)
-        #expect(misses.finish([1]) { _ in true }.isEmpty)
-        #expect(misses.add("alone again", for: [1]) == nil)
+        let before = CoalescedMisses<String>.Fetch(request: [1], floor: 5)
+        let after = CoalescedMisses<String>.Fetch(request: [1], floor: 6)
+        let added = [("gone", before), ("second", before), ("writer", after), ("third", before)].map {
+            misses.add($0, to: $1)
+        }
+        #expect(added.map(\.isFirst) == [true, false, true, false])
+        let abandoned = [misses.cancel(added[0].ticket, of: before), misses.cancel(added[2].ticket, of: after)]
+        #expect(abandoned == [false, true])
+        let readers = [misses.finish(before), misses.finish(after)]
+        #expect(readers == [["second", "third"], []])
     }
 
     @Test func whoAsksMeanwhileSharesTheNextQuestion() {

@@ -6,10 +6,13 @@ import NIOCore
 
 /// `etcdserverpb.KV`, and the other calls that contain keys or change who may read them.
 final class KeyValueCalls: @unchecked Sendable {
+    private typealias Misses = CoalescedMisses<UnaryCall>
+
     private let calls: PassedCalls
     private let keyspace: Keyspace?
     private let reads: CachedReads
-    private var misses = CoalescedMisses<UnaryCall>()
+    private var misses = Misses()
+    private var sharedCalls: [Misses.Fetch: UpstreamCall] = [:]
     /// How long a shared fetch may take: as long as its response would stay in the cache without a member.
     private static let sharedTimeout = TimeAmount.milliseconds(ResponseCache.Limit.age)
     /// Nil unless leasing is enabled.
@@ -92,7 +95,7 @@ final class KeyValueCalls: @unchecked Sendable {
                         var local = request
                         local.serializable = true
                         reads.refresh(
-                            answer, to: Self.encoded { local.encode(into: &$0) }, about: keys, revision: Int64(revision)
+                            answer, to: Self.encoded { local.encode(into: &$0) }, revision: Int64(revision)
                         )
                     }
                     call.respond(answer)
@@ -100,9 +103,8 @@ final class KeyValueCalls: @unchecked Sendable {
             }
             if isCached { reads.noteMiss() }
             let read = LocalRead(message: message, asked: asked, keys: keys, isCached: isCached)
-            guard isCached, misses.isLarge(message) else { return fetch(read, for: call) }
-            guard let ticket = misses.add(call, for: message) else { return fetch(read, sharedBy: [call]) }
-            call.onCancel { [self] _ in misses.cancel(ticket, for: message) }
+            guard isCached, misses.isLarge(message), reads.cache.expect(keys) else { return fetch(read, for: call) }
+            share(read, with: call)
         }
     }
 
@@ -121,32 +123,37 @@ final class KeyValueCalls: @unchecked Sendable {
         ask(call, Caller(call.metadata), read.asked, from: least, Tour()) { [self] in note($0, at: $1, to: read) }
     }
 
-    /// The fetch outlasts its readers' deadlines, since the next ones need it. After a failure or an old response, each asks for itself.
-    private func fetch(_ read: LocalRead, sharedBy readers: [UnaryCall]) {
-        reads.cache.expect(read.keys)
-        let least = Int(reads.cache.floor(of: read.keys))
-        calls.upstream.call(.range, read.asked, as: Caller(), isRepeatable: true, deadline: .now() + Self.sharedTimeout)
-        {
-            [self] result in
-            var shared: [UInt8]?
-            if let reply = try? result.get(), reply.count <= calls.limits.received,
-                let answer = try? stripped(reply, .range),
-                let revision = try? Etcd.ResponseHeader(ofReply: reply).revision
-            {
-                note(answer, at: revision, to: read)
-                if revision >= least { shared = answer }
-            }
-            for call in readers where !call.isCancelled {
-                if let shared { call.respond(shared) } else { fetch(read, for: call) }
-            }
-            let rest = misses.finish(read.message) { [reads] call in
-                guard let reply = reads.answer(to: read.message) else { return false }
-                call.respond(reply)
-                return true
-            }
-            if !rest.isEmpty { fetch(read, sharedBy: rest) }
-            calls.upstream.flush()
+    private func share(_ read: LocalRead, with call: UnaryCall) {
+        let fetch = Misses.Fetch(request: read.message, floor: reads.cache.floor(of: read.keys))
+        let (ticket, isFirst) = misses.add(call, to: fetch)
+        call.onCancel { [self] _ in
+            if misses.cancel(ticket, of: fetch) { sharedCalls.removeValue(forKey: fetch)?.cancel() }
         }
+        guard isFirst else { return }
+        var isOver = false
+        let forwarded = calls.upstream.call(
+            .range, read.asked, as: Caller(), isRepeatable: true, deadline: .now() + Self.sharedTimeout
+        ) { [self] result in
+            (isOver, sharedCalls[fetch]) = (true, nil)
+            finish(fetch, of: read, try? result.get())
+        }
+        if !isOver { sharedCalls[fetch] = forwarded }
+    }
+
+    /// After a failure or an old response, each reader asks for itself.
+    private func finish(_ shared: Misses.Fetch, of read: LocalRead, _ reply: [UInt8]?) {
+        let readers = misses.finish(shared)
+        if let reply, reply.count <= calls.limits.received, let answer = try? stripped(reply, .range),
+            let revision = try? Etcd.ResponseHeader(ofReply: reply).revision
+        {
+            note(answer, at: revision, to: read)
+            if revision >= shared.floor {
+                for call in readers { call.respond(answer) }
+                return
+            }
+        }
+        for call in readers { fetch(read, for: call) }
+        calls.upstream.flush()
     }
 
     private func note(_ answer: [UInt8], at revision: Int, to read: LocalRead) {

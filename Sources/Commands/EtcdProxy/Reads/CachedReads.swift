@@ -68,8 +68,8 @@ final class CachedReads {
         metrics.cachedResponses.set(cache.count)
     }
 
-    func refresh(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) {
-        cache.refresh(reply, to: request, about: keys, revision: revision, now: now)
+    func refresh(_ reply: [UInt8], to request: [UInt8], revision: Int64) {
+        cache.refresh(reply, to: request, revision: revision, now: now)
     }
 
     /// Follows the changes of some keys.

@@ -1,15 +1,19 @@
-/// Lets the cache's misses for a large response share one fetch at a time. It does no I/O.
+/// Lets the cache's misses for a large response share a fetch. It does no I/O.
 ///
-/// Each for itself, they would fill a thin link so that none arrives in time to be cached. A reader that comes during a fetch may have
-/// written since that began, so it waits for the cache or for the next one.
+/// Each for itself, they would fill a thin link so that none arrives in time to be cached.
 struct CoalescedMisses<Reader> {
-    /// Smaller responses fit one frame, and waiting would cost more than it saves.
+    /// Readers share a fetch only if they know of the same changes, so none waits for a response that is too old for it.
+    struct Fetch: Hashable {
+        var request: [UInt8]
+        var floor: Int64
+    }
+
+    /// Smaller responses fit one frame.
     static var largeBytes: Int { 16 << 10 }
 
     /// The requests whose last response was large.
     private var large: Set<[UInt8]> = []
-    /// By request, the readers that came since its fetch began.
-    private var waiting: [[UInt8]: [Int: Reader]] = [:]
+    private var readers: [Fetch: [Int: Reader]] = [:]
     private var lastTicket = 0
 
     func isLarge(_ request: [UInt8]) -> Bool { large.contains(request) }
@@ -20,23 +24,21 @@ struct CoalescedMisses<Reader> {
         large.insert(request)
     }
 
-    /// Returns a ticket if `reader` waits for a fetch, and nil if its owner is to begin one.
-    mutating func add(_ reader: Reader, for request: [UInt8]) -> Int? {
-        guard waiting[request] != nil else {
-            waiting[request] = [:]
-            return nil
-        }
+    /// The owner is to begin the fetch for its first reader.
+    mutating func add(_ reader: Reader, to fetch: Fetch) -> (ticket: Int, isFirst: Bool) {
         lastTicket += 1
-        waiting[request]?[lastTicket] = reader
-        return lastTicket
+        readers[fetch, default: [:]][lastTicket] = reader
+        return (lastTicket, readers[fetch]?.count == 1)
     }
 
-    mutating func cancel(_ ticket: Int, for request: [UInt8]) { waiting[request]?[ticket] = nil }
+    /// Returns whether that was the last reader, so that the fetch is to be cancelled.
+    mutating func cancel(_ ticket: Int, of fetch: Fetch) -> Bool {
+        guard readers[fetch]?.removeValue(forKey: ticket) != nil, readers[fetch]?.isEmpty == true else { return false }
+        readers[fetch] = nil
+        return true
+    }
 
-    /// The fetch has ended. Returns the readers that came meanwhile and that `serve` did not satisfy; they share the next fetch.
-    mutating func finish(_ request: [UInt8], serve: (Reader) -> Bool) -> [Reader] {
-        let rest = (waiting[request] ?? [:]).sorted { $0.key < $1.key }.map(\.value).filter { !serve($0) }
-        waiting[request] = rest.isEmpty ? nil : [:]
-        return rest
+    mutating func finish(_ fetch: Fetch) -> [Reader] {
+        (readers.removeValue(forKey: fetch) ?? [:]).sorted { $0.key < $1.key }.map(\.value)
     }
 }

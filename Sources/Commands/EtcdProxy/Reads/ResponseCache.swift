@@ -123,23 +123,34 @@ final class ResponseCache {
         guard revision >= known.floor else { return }
         // A member that lags must not undo what this response shows.
         followed[keys]?.floor = revision
-        guard watches.isEstablished(known.watch), bytes.count <= generationBytes else { return }
-        forget(request)
-        followed[keys]?.requests.insert(request)
-        relied(known.watch, revision)
-        insert(Entry(bytes: bytes, keys: keys, watch: known.watch, revision: revision, time: now), for: request)
+        guard watches.isEstablished(known.watch), revision >= (young[request] ?? old[request])?.revision ?? 0 else {
+            return
+        }
+        store(bytes, for: request, about: keys, known.watch, revision: revision, now: now)
     }
 
-    /// Records what a linearizable read has shown as the response to the serializable `request`, which must not show less.
-    func refresh(_ bytes: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64, now: Int64) {
-        guard followed[keys] != nil else { return }
-        raiseFloor(of: keys, to: revision, forgettingAll: false)
-        note(bytes, to: request, about: keys, revision: revision, now: now)
+    /// Replaces the cached response to the serializable `request` by what a linearizable read has shown.
+    func refresh(_ bytes: [UInt8], to request: [UInt8], revision: Int64, now: Int64) {
+        guard let known = young[request] ?? old[request], known.revision < revision else { return }
+        store(bytes, for: request, about: known.keys, known.watch, revision: revision, now: now)
     }
 
-    /// Follows keys that are known to be read again and again, so that the very next response can be cached.
-    func expect(_ keys: WatchedKeys) {
+    /// Follows keys that are known to be read again and again, so that the very next response can be cached. Returns whether they are
+    /// followed.
+    func expect(_ keys: WatchedKeys) -> Bool {
         if followed[keys] == nil, !keys.isEmpty, debts[keys] ?? 0 == 0 { begin(keys) }
+        return followed[keys] != nil
+    }
+
+    private func store(
+        _ bytes: [UInt8], for request: [UInt8], about keys: WatchedKeys, _ watch: WatchedKeys, revision: Int64,
+        now: Int64
+    ) {
+        forget(request)
+        guard bytes.count <= generationBytes else { return }
+        followed[keys]?.requests.insert(request)
+        relied(watch, revision)
+        insert(Entry(bytes: bytes, keys: keys, watch: watch, revision: revision, time: now), for: request)
     }
 
     private func isWorthFollowing(_ keys: WatchedKeys, bytes: Int) -> Bool {
