@@ -16,10 +16,10 @@ from harness.secure import SecureMember, context
 
 KINDS = pytest.mark.parametrize("binary", [settings.GENUINE, settings.UNDER_TEST], ids=["genuine", "ours"])
 
-DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, CONTINUATION = 0, 1, 3, 4, 6, 7, 9
-ACKNOWLEDGED, END_HEADERS = 1, 4
-MAX_CONCURRENT_STREAMS = 3
-ENHANCE_YOUR_CALM = 11
+DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = 0, 1, 3, 4, 6, 7, 8, 9
+ACKNOWLEDGED, END_STREAM, END_HEADERS = 1, 1, 4
+MAX_CONCURRENT_STREAMS, INITIAL_WINDOW_SIZE = 3, 4
+CANCEL, ENHANCE_YOUR_CALM = 8, 11
 
 
 @dataclass
@@ -228,3 +228,29 @@ def test_a_head_that_is_too_large_costs_its_call_alone(member_with, connect):
     connection.send(DATA, stream=1, payload=b"\0" + struct.pack(">I", len(create)) + create)
     answer = connection.next(DATA)
     assert answer is not None and api().messages.WatchResponse.FromString(answer.payload[5:]).created
+
+
+def test_a_cancelled_response_leaves_little_ahead_of_the_next(member_with, connect):
+    """What the kernel has taken cannot be cancelled, and on a thin link its megabytes would hold up every later call."""
+    member = member_with().start()
+    client = Client(member.endpoint)
+    for number in range(30):
+        client.call("KV.Put", key=b"k%d" % number, value=bytes(1 << 20))
+    connection = connect(member)
+    connection.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+    connection.send(SETTINGS, payload=struct.pack(">HI", INITIAL_WINDOW_SIZE, 1 << 30))
+    connection.send(WINDOW_UPDATE, payload=struct.pack(">I", 1 << 30))
+    connection.open("/etcdserverpb.KV/Range")
+    connection.send(DATA, END_STREAM, 1, b"\0\0\0\0\x06\x0a\x01k\x12\x01l")
+    # The send buffer grows while the link is fast.
+    received = 0
+    while received < 15 << 20:
+        received += len(connection.next(DATA).payload)
+    client.call("KV.Put", key=b"meanwhile")
+    connection.send(RESET, stream=1, payload=struct.pack(">I", CANCEL))
+    connection.send(PING, payload=bytes(8))
+    ahead = 0
+    while (frame := connection.next(DATA, PING)).kind == DATA:
+        ahead += len(frame.payload)
+    client.close()
+    assert ahead < 2 << 20

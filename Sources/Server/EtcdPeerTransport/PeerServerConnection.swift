@@ -336,11 +336,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         }
     }
 
-    /// Keeps the system from queueing megabytes that later messages cannot overtake. What is in flight is not limited.
-    func limitUnsentBytes(to count: Int) {
-        // TCP_NOTSENT_LOWAT, which a Unix domain socket does not have.
-        try? channel?.syncOptions?.setOption(.tcpOption(NIOBSDSocket.Option(rawValue: 25)), value: .init(count))
-    }
+    func limitUnsentBytes(to count: Int) { channel?.limitUnsentBytes(to: count) }
 
     /// Bytes of the stream that the system has not taken yet.
     var unwrittenBytes: Int {

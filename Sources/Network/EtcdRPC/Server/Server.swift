@@ -241,6 +241,7 @@ public final class Server: Sendable {
             return true
         }
         guard isWelcome else { throw Status(.unavailable, "the server is shutting down") }
+        channel.limitUnsentBytes(to: 2 * EventLoopContext.writeSize)
         observer.connectionOpened?(peer)
         channel.closeFuture.whenComplete { [self] _ in
             observer.connectionClosed?(peer)
