@@ -466,9 +466,11 @@ let commandsTargets = group(
                 "CEtcdShims", "EtcdCommandLine", "EtcdResolver", "EtcdSockets", "EtcdThreads", log,
                 .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
             ] + nio),
+        library("EtcdResponseCache", ["EtcdInvariants", "EtcdMessages", "EtcdWatch", "EtcdWireFormat"]),
         library(
             "EtcdProxy",
             [
+                "EtcdResponseCache",
                 "EtcdAPI", "EtcdApplier", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination",
                 "EtcdGoText", "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
                 "EtcdResolver", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", "EtcdProfiling", log, protobuf,
@@ -519,7 +521,9 @@ let commandsTargets = group(
             ["EtcdClient", "EtcdInspection", "EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
         tests("ServicesTests", ["EtcdClient", "EtcdDNS", "EtcdServices", "etcdctl", "TestSupport", nioEmbedded] + nio),
         tests("GatewayTests", ["EtcdGateway"]),
-        tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
+        tests(
+            "ProxyTests",
+            ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "EtcdResponseCache", "TestSupport", protobuf]),
     ])
 
 let formerTargets = group(
@@ -552,7 +556,7 @@ let toolTargets = place(
             "Simulation",
             [
                 "EtcdAutopilot", "EtcdBudget", "EtcdRepair", "EtcdSnapshotTransfer", "EtcdZstd",
-                "EtcdBackup", "EtcdObjectStore", "EtcdUsage",
+                "EtcdBackup", "EtcdObjectStore", "EtcdResponseCache", "EtcdUsage",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",
                 "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat",

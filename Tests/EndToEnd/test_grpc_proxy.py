@@ -278,7 +278,8 @@ def test_reads_at_a_fixed_revision_are_cached_until_a_compaction(member, proxy_t
 
     wait_until(lambda: read() and measured(proxy, "cache_hits_total") > 0, "a read from the cache")
     later = client.call("KV.Put", key=b"key", value=b"new").header.revision
-    assert read().kvs[0].value == b"old" and measured(proxy, "cache_hits_total") == 2
+    assert read().kvs[0].value == b"old"
+    wait_until(lambda: read() and measured(proxy, "cache_hits_total") > 1, "another read from the cache")
     client.call("KV.Compact", revision=later)
     assert read() == Failure("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
 

@@ -125,6 +125,32 @@ def test_a_watch_through_the_proxy_begins_after_what_was_seen_unless_the_store_w
     wait_until(lambda: client.watch().created(key=b"other").header.revision == 1, "a watch of the older store")
 
 
+@pytest.mark.parametrize("flags", [(), ("--namespace=tenant/",)])
+def test_the_proxy_serves_whatever_was_read_while_no_member_responds(member, proxy_to, flags):
+    """As etcd's does, however the keys were read, and although they have changed since."""
+    client = Client(proxy_to("grpc-proxy", [member.endpoint], *flags).endpoint)
+    keys = [b"once", b"often", b"linearizable", b"txn"]
+    for key in keys:
+        client.call("KV.Put", key=key, value=b"old")
+    for key in (b"once", b"often", b"often", b"often"):
+        client.call("KV.Range", key=key, serializable=True)
+    client.call("KV.Range", key=b"linearizable")
+    client.call("KV.Txn", success=[{"request_range": {"key": b"txn"}}])
+    for key in keys:
+        member.put(("tenant/" if flags else "") + key.decode(), "new")
+
+    def read() -> list[tuple[bytes, bytes]]:
+        pairs = [client.call("KV.Range", key=key, serializable=True).kvs[0] for key in keys]
+        return [(pair.key, pair.value) for pair in pairs]
+
+    halt(member.process.pid)
+    try:
+        assert read() == [(key, b"old") for key in keys]
+    finally:
+        os.kill(member.process.pid, signal.SIGCONT)
+    wait_until(lambda: read() == [(key, b"new") for key in keys], "the refreshes")
+
+
 def test_the_proxy_caches_again_after_the_store_went_back(cluster_with, proxy_to):
     ahead, behind = (cluster_with(OURS).members[0] for _ in range(2))
     revision = [ahead.put("key") for _ in range(5)][-1].header.revision

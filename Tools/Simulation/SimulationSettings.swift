@@ -33,6 +33,8 @@ package struct SimulationSettings: Sendable {
     package var isOfClients = false
     /// The same for ``StandbySimulation``.
     package var isOfStandby = false
+    /// And for ``CacheSimulation``.
+    package var isOfCache = false
 
     /// Whether conditions last in place of faults. The seed then decides the members and their clients, too.
     package var hasLastingConditions = false

@@ -8,7 +8,7 @@ let usage = """
            simulate --conditions [--seeds N] [--first SEED] [--jobs N] [--repeat] [--seed SEED [--trace]]
            simulate --operator [--seeds N] [--first SEED] [--jobs N] [--members N] [--repeat] [--seed SEED [--trace]]
            simulate --client [--seeds N] [--first SEED] [--jobs N] [--repeat] [--seed SEED [--trace]]
-           simulate --standby [--seeds N] [--first SEED] [--jobs N] [--repeat] [--seed SEED]
+           simulate --standby|--cache [--seeds N] [--first SEED] [--jobs N] [--repeat] [--seed SEED]
            simulate --damage [--seeds N] [--first SEED] [--jobs N] [--seed SEED [--trace]]
 
     --seeds N     run this many seeds, from --first on (100, from 1)
@@ -22,6 +22,7 @@ let usage = """
     --operator    let an operator wipe, restore and copy the members' files; no last copy may be lost
     --client      run programs with the client library against a model of a cluster with faults
     --standby     follow and take over a backup whose store is emptied, goes back and gets other histories
+    --cache       read through the gRPC proxy's cache while members lag and their link gets slow and breaks
     --damage      damage the files of a data directory for each seed, and cut the power at every operation
     --repeat      run each seed twice and compare the digests
     --seed SEED   run one seed; with --trace, print every event
@@ -62,6 +63,7 @@ while let argument = arguments.popFirst() {
     case "--operator": settings.hasOperator = true
     case "--client": settings.isOfClients = true
     case "--standby": settings.isOfStandby = true
+    case "--cache": settings.isOfCache = true
     case "--damage": sweepsDamage = true
     case "--workload":
         guard let workload = arguments.popFirst().flatMap(Workload.init(rawValue:)) else { fail(usage) }
@@ -81,6 +83,7 @@ func show(_ report: SimulationReport, _ settings: SimulationSettings, withLast: 
     print("VIOLATION \(violation)")
     guard !settings.isOfClients else { return print("replay: simulate --client --seed \(report.seed) --trace") }
     if settings.isOfStandby { return print("replay: simulate --standby --seed \(report.seed)") }
+    if settings.isOfCache { return print("replay: simulate --cache --seed \(report.seed)") }
     if settings.hasLastingConditions { return print("replay: simulate --conditions --seed \(report.seed) --trace") }
     let workloads = (settings.workloads ?? []).map { " --workload \($0)" }.sorted().joined()
     if settings.hasOperator {
@@ -102,6 +105,7 @@ runningSeeds.tellOnTrap()
     do {
         if settings.isOfClients { return try ClientSimulation(seed: seed, trace: trace ? { print($0) } : nil).run() }
         if settings.isOfStandby { return StandbySimulation(seed: seed).run() }
+        if settings.isOfCache { return CacheSimulation(seed: seed).run() }
         return try Simulation.run(seed: seed, settings: settings, trace: trace ? { print($0) } : nil)
     } catch {
         fail("simulate: seed \(seed): \(error)\n")

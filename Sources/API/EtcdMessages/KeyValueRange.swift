@@ -64,7 +64,7 @@ public enum SortTarget: Hashable, Sendable {
 }
 
 /// A read of one key or a range of keys (`etcdserverpb.RangeRequest`).
-public struct RangeRequest: Equatable, Sendable {
+public struct RangeRequest: Equatable, Hashable, Sendable {
     /// The first key.
     public var key: [UInt8] = []
     /// The exclusive end: empty asks for the one key, a single zero byte for everything from the key on.

@@ -43,6 +43,8 @@ package final class ClientSession {
     /// The send window of the connection, and the initial one of a new stream.
     var window = 65_535
     var firstWindow = 65_535
+    /// What the server may have on its way over the connection.
+    let receiveWindow: Int
     /// Consumed bytes not yet reported in a WINDOW_UPDATE.
     var taken = 0
     /// A header block that continues in the next frame, and the stream and flags it began with.
@@ -65,7 +67,8 @@ package final class ClientSession {
     package private(set) var isOver = false
 
     /// Starts a connection to `authority`, the host and port as users write them.
-    package init(scheme: String, authority: String, userAgent: String) {
+    package init(scheme: String, authority: String, userAgent: String, keepsInitialWindow: Bool = false) {
+        receiveWindow = keepsInitialWindow ? 65_535 : Limit.connectionWindow
         heads = RequestHeads(scheme: scheme, authority: authority, userAgent: userAgent)
         output.writeString(Self.preface)
         let settings: [(UInt16, UInt32)] = [
@@ -74,7 +77,7 @@ package final class ClientSession {
         ]
         writeHead(.settings, length: settings.count * 6)
         for (name, value) in settings { output.writeMultipleIntegers(name, value) }
-        writeWindowUpdate(stream: 0, Limit.connectionWindow - 65_535)
+        if !keepsInitialWindow { writeWindowUpdate(stream: 0, receiveWindow - 65_535) }
     }
 
     /// The number of open and queued calls.

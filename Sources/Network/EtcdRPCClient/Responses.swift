@@ -21,7 +21,7 @@ extension ClientSession {
     /// 6.1
     func receivedData(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
         taken += payload.count
-        if taken >= Limit.connectionWindow / 2 {
+        if taken >= receiveWindow / 2 {
             writeWindowUpdate(stream: 0, taken)
             taken = 0
         }

@@ -50,24 +50,6 @@ import Testing
         #expect(slots.take(slots.next()) { _ in .max } == 1)
     }
 
-    @Test func missesOfALargeResponseShareAFetchUntilItsKeysChangeOrAllHaveLeft() {
-        var misses = CoalescedMisses<String>()
-        for (bytes, isLarge) in [(1 << 20, true), (100, false)] {
-            misses.note(bytes: bytes, of: [1])
-            #expect(misses.isLarge([1]) == isLarge)
-        }
-        let before = CoalescedMisses<String>.Fetch(request: [1], floor: 5)
-        let after = CoalescedMisses<String>.Fetch(request: [1], floor: 6)
-        let added = [("gone", before), ("second", before), ("writer", after), ("third", before)].map {
-            misses.add($0, to: $1)
-        }
-        #expect(added.map(\.isFirst) == [true, false, true, false])
-        let abandoned = [misses.cancel(added[0].ticket, of: before), misses.cancel(added[2].ticket, of: after)]
-        #expect(abandoned == [false, true])
-        let readers = [misses.finish(before), misses.finish(after)]
-        #expect(readers == [["second", "third"], []])
-    }
-
     @Test func whoAsksMeanwhileSharesTheNextQuestion() {
         var open: [(Int) -> Void] = []
         var heard: [Int] = []

@@ -33,6 +33,8 @@ extension Etcd {
         public var keepaliveTimeout: Duration = .seconds(5)
         /// Whether connections without calls are pinged, too.
         package var keepsIdleConnectionsAlive = false
+        /// Whether a member may have only 64 KiB on its way, so that other connections wait behind no more than that.
+        package var yieldsLink = false
         /// Whether watches and lease keepalives require a leader: a member that has lost its leader ends them, and the
         /// client moves them to another. For other calls, see ``Etcd/requiringLeader()``.
         public var requiresLeader = true

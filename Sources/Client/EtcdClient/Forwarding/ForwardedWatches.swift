@@ -25,6 +25,12 @@ package final class ForwardedWatches {
         hub.streamFailed = failed
     }
 
+    /// Watches whose owner hears whenever their stream is `lost`.
+    package convenience init(fields: [(String, String)], over forwarder: Forwarder, lost: @escaping () -> Void) {
+        self.init(fields: fields, over: forwarder, progressed: { _ in }, failed: { _ in })
+        hub.streamLost = lost
+    }
+
     /// Adds a watch of the keys from `key` to `rangeEnd`, as etcd's messages write them. With `start` 0, it sees what happens from
     /// now on. Events have their keys without `prefix`. Returns the watch's number.
     package func add(

@@ -33,6 +33,8 @@ final class WatchHub {
     var progressed: ((ResponseHeader) -> Void)?
     /// Gets the reasons for which streams ended.
     var streamFailed: ((EtcdError) -> Void)?
+    /// Called whenever a stream is gone, also one that was left for another member.
+    var streamLost: (() -> Void)?
 
     /// Watches on streams with the metadata `fields`, or with what the client's settings say.
     init(fields: [(String, String)]? = nil, engine: Engine) {

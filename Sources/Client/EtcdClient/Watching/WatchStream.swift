@@ -150,6 +150,7 @@ final class WatchStream: LastingStreamUser {
         inquiry.take()?.cancel()
         recovery.take()?.cancel()
         session.lost()
+        hub.streamLost?()
     }
 
     func failed(_ error: EtcdMessages.EtcdError) {

@@ -75,15 +75,9 @@ final class PassedCalls: @unchecked Sendable {
             call.wait(for: length, of: budget) { [self] in
                 ask(method, call, caller, message, tour: tour, granted: $0, answer)
             }
-        } _: { [limits] result in
+        } _: { [self] result in
             do {
-                let reply = try result.get()
-                guard reply.count <= limits.received else {
-                    throw Status(
-                        .resourceExhausted,
-                        "grpc: received message larger than max (\(reply.count) vs. \(limits.received))")
-                }
-                try answer(reply)
+                try answer(accepted(result.get()))
                 if let claim { call.holdUntilSent(claim) }
             } catch {
                 call.fail(Status(error))
@@ -91,6 +85,13 @@ final class PassedCalls: @unchecked Sendable {
         }
         inFlight = forwarded
         call.onCancel { _ in forwarded.cancel() }
+    }
+
+    /// Throws if `reply` is too large.
+    func accepted(_ reply: [UInt8]) throws(Status) -> [UInt8] {
+        guard reply.count > limits.received else { return reply }
+        throw Status(
+            .resourceExhausted, "grpc: received message larger than max (\(reply.count) vs. \(limits.received))")
     }
 
     private static func isReadOnly(_ transaction: [UInt8]) -> Bool {

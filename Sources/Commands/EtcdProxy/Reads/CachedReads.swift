@@ -1,105 +1,129 @@
 import EtcdClient
+import EtcdMessages
 import EtcdMetrics
 import EtcdRPC
+import EtcdResponseCache
 import NIOCore
 
-/// Serves serializable reads without a token from the cache, where that is as good as a member's response.
-final class CachedReads {
-    let cache = ResponseCache(processMemory: MemoryLimit.ofProcess)
+/// Runs the response cache for reads without a token. Its keys and responses are those that clients see. Confined to the event loop.
+final class CachedReads: @unchecked Sendable {
+    typealias Reader = (call: UnaryCall, request: RangeRequest)
+    typealias Cache = ResponseCache<Reader>
+
+    private(set) var cache = Cache(CacheLimits(processMemory: MemoryLimit.ofProcess))
+    /// Sends a miss to a member.
+    var forward: (Reader, _ least: Int64) -> Void = { _, _ in }
+
+    private let calls: PassedCalls
+    private let keyspace: Keyspace?
     private let metrics: ProxyMetrics
     private let forwarder: Forwarder
-    private lazy var watches = ForwardedWatches(
-        fields: [], over: forwarder, progressed: { [weak self] _ in self?.confirm() },
-        failed: { [weak self] error in if error.refusesCaller { self?.clear() } else { self?.cache.noteInterruption() }
-        })
-    private let revisions: RevisionRequests
-    private var askedAt = Int64.min / 2
-    private var followers: [WatchedKeys: Follower] = [:]
+    private lazy var watches = ForwardedWatches(fields: [], over: forwarder) { [unowned self] in
+        // Not from within the stream.
+        let lost = followers.keys.sorted()
+        forwarder.eventLoop.execute { self.update { cache in for id in lost { cache.endWatch(id) } } }
+    }
+    private var followers: [Int: Follower] = [:]
+    private var refreshes: [Int: ForwardedCall] = [:]
+    private var isUpdating = false
 
-    init(_ upstream: Upstream, _ metrics: ProxyMetrics) {
-        forwarder = Forwarder(upstream.following)
+    init(_ calls: PassedCalls, _ keyspace: Keyspace?, _ metrics: ProxyMetrics) {
+        self.calls = calls
+        self.keyspace = keyspace
         self.metrics = metrics
-        revisions = RevisionRequests(upstream, Caller())
-        upstream.restored = { [weak self] in self?.cache.restored(at: Int64($0)) }
-        cache.follow = { [unowned self] keys in
-            let follower = Follower(keys, self)
-            followers[keys] = follower
-            follower.id = watches.add(key: keys.key, rangeEnd: keys.rangeEnd, from: 0, previous: false, to: follower)
-        }
-        cache.relied = { [unowned self] keys, revision in
-            if let id = followers[keys]?.id { watches.note(revision: revision, for: id) }
-        }
-        cache.unfollow = { [unowned self] keys in
-            if let id = followers.removeValue(forKey: keys)?.id { watches.remove(id) }
-        }
+        forwarder = Forwarder(calls.upstream.following)
     }
 
-    private func confirm() { cache.confirm(now: now) }
-
-    /// Asks for the watches' progress often enough that responses expire only in an outage. Called about once a second.
-    func tick() {
-        guard cache.isFollowing, now - askedAt >= ResponseCache.Limit.age / 6 else { return }
-        askedAt = now
-        watches.requestProgress()
+    func read(_ request: RangeRequest, for call: UnaryCall) {
+        let now = Self.milliseconds(.now())
+        // While no member answers, no refresh is worth waiting for.
+        let deadline = calls.upstream.monitor.isSilent ? now : call.deadline.map(Self.milliseconds) ?? .max
+        update { $0.read(request, by: (call, request), now: now, deadline: deadline) }
     }
 
-    /// No member had a revision that clients have seen. The lookup finds out whether the store was restored.
-    func suspectRestore() { _ = revisions.ask(about: .least, isCurrent: true) { _ in } }
-
-    /// Empties the cache.
-    func clear() {
-        cache.clear()
+    /// Changes the cache, and carries out what follows from it, in order.
+    func update(_ change: (inout Cache) throws -> Void) rethrows {
+        try change(&cache)
+        guard !exchange(&isUpdating, with: true) else { return }
+        while case let orders = cache.takeOrders(), !orders.isEmpty { orders.forEach(carryOut) }
+        isUpdating = false
         metrics.cachedResponses.set(cache.count)
     }
 
-    private var now: Int64 { Int64(NIODeadline.now().uptimeNanoseconds / 1_000_000) }
+    private static func milliseconds(_ time: NIODeadline) -> Int64 { Int64(time.uptimeNanoseconds / 1_000_000) }
 
-    func answer(to request: [UInt8]) -> [UInt8]? {
-        let answer = cache.answer(to: request, now: now)
-        if answer != nil { metrics.cacheHits.add(1) }
-        return answer
+    private func carryOut(_ order: Cache.Order) {
+        switch order {
+        case .respond(let reader, let response, let isHit):
+            (isHit ? metrics.cacheHits : metrics.cacheMisses).add(1)
+            reader.call.respond(response)
+        case .forward(let reader, let least):
+            metrics.cacheMisses.add(1)
+            if !reader.call.isCancelled { forward(reader, least) }
+        case .wake(let time, let waiter, let refresh):
+            forwarder.eventLoop.scheduleTask(deadline: .uptimeNanoseconds(UInt64(time) * 1_000_000)) { [self] in
+                updateFromUpstream { $0.expire(waiter, of: refresh) }
+            }
+        case .refresh(let id, let request): refresh(id, keyspace?.full(request) ?? request)
+        case .watch(let id, let request, let revision):
+            let (keys, follower) = (keyspace?.full(request) ?? request, Follower(id, self))
+            followers[id] = follower
+            follower.watch = watches.add(
+                key: keys.key, rangeEnd: keys.rangeEnd, from: revision + 1, previous: false, to: follower)
+        case .cancel(let id):
+            refreshes.removeValue(forKey: id)?.cancel()
+            if let watch = followers.removeValue(forKey: id)?.watch { watches.remove(watch) }
+        }
     }
 
-    /// Counts a cacheable read that goes to a member.
-    func noteMiss() { metrics.cacheMisses.add(1) }
-
-    func note(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) {
-        cache.note(reply, to: request, about: keys, revision: revision, now: now)
-        metrics.cachedResponses.set(cache.count)
+    /// No client's request is being read, at whose end the misses would be sent.
+    private func updateFromUpstream(_ change: (inout Cache) -> Void) {
+        update(change)
+        calls.upstream.flush()
     }
 
-    func refresh(_ reply: [UInt8], to request: [UInt8], revision: Int64) {
-        cache.refresh(reply, to: request, revision: revision, now: now)
+    private func refresh(_ id: Int, _ request: RangeRequest) {
+        var isOver = false
+        let call = forwarder.call(.range, request.encoded, fields: [], isRepeatable: true) { [self] length in
+            update { $0.arriving(id, bytes: length) }
+        } _: { [self] result in
+            (isOver, refreshes[id]) = (true, nil)
+            do {
+                let reply = try calls.accepted(result.get())
+                let revision = try Etcd.ResponseHeader(ofReply: reply).revision
+                let response = try keyspace?.stripped(reply, .range) ?? reply
+                calls.upstream.note(revision: revision)
+                updateFromUpstream { $0.refreshed(id, response, revision: Int64(revision)) }
+            } catch {
+                let status = Status(error)
+                let isRefusal = status.refusesAccess || [.outOfRange, .resourceExhausted].contains(status.code)
+                updateFromUpstream { $0.refreshFailed(id, isRefusal: isRefusal) }
+            }
+        }
+        if !isOver { refreshes[id] = call }
+        forwarder.flush()
     }
 
-    /// Follows the changes of some keys.
+    /// Passes on the events of one of the cache's watches.
     private final class Follower: ForwardedWatchReceiver {
-        private let keys: WatchedKeys
+        private let id: Int
         private unowned let reads: CachedReads
-        private var isKnown = false
-        var id: Int?
+        var watch: Int?
 
-        init(_ keys: WatchedKeys, _ reads: CachedReads) {
-            self.keys = keys
+        init(_ id: Int, _ reads: CachedReads) {
+            self.id = id
             self.reads = reads
         }
 
         func received(_ batch: Etcd.WatchBatch) {
-            if !isKnown {
-                isKnown = true
-                reads.cache.isWatching(keys, after: Int64(batch.revision))
-            } else if !batch.events.isEmpty {
-                for event in batch.events {
-                    let key = WatchedKeys(key: Array(event.pair.key), rangeEnd: [])
-                    reads.cache.changed(key, at: Int64(event.revision))
-                    reads.cache.charge(keys, bytes: event.pair.key.count + event.pair.value.count, for: key)
-                }
-            }
+            guard let last = batch.events.last else { return }
+            let bytes = batch.events.reduce(0) { $0 + $1.pair.key.count + $1.pair.value.count }
+            reads.update { $0.changed(id, at: Int64(last.revision), bytes: bytes) }
         }
 
         func ended(_ error: any Error) {
-            reads.followers[keys] = nil
-            reads.cache.end(keys)
+            watch = nil
+            reads.update { $0.endWatch(id) }
         }
     }
 }

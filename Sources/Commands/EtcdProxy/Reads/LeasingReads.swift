@@ -92,11 +92,11 @@ final class LeasingReads: Sendable {
         return writer.bytes
     }
 
-    /// Writes, then responds to `call` with `finish` applied to the response and its revision, or calls `failed`. Both
+    /// Writes, then responds to `call` with `finish` applied to the response and its header, or calls `failed`. Both
     /// run on the call's event loop.
     func write(
         _ call: UnaryCall, _ operation: RequestOp, _ keys: [WatchedKeys],
-        finish: @escaping @Sendable (_ reply: [UInt8], _ revision: Int) throws -> [UInt8],
+        finish: @escaping @Sendable (_ reply: [UInt8], Etcd.ResponseHeader) throws -> [UInt8],
         failed: @escaping @Sendable (Status) -> Void
     ) {
         run(call) { [cache] in
@@ -111,7 +111,7 @@ final class LeasingReads: Sendable {
 
     private func run(
         _ call: UnaryCall, _ body: @escaping @Sendable () async throws -> ([UInt8], Etcd.ResponseHeader),
-        finish: @escaping @Sendable ([UInt8], Int) throws -> [UInt8],
+        finish: @escaping @Sendable ([UInt8], Etcd.ResponseHeader) throws -> [UInt8],
         failed: @escaping @Sendable (Status) -> Void
     ) {
         let task = Task {
@@ -119,7 +119,7 @@ final class LeasingReads: Sendable {
                 let (reply, header) = try await body()
                 call.eventLoop.execute {
                     do {
-                        call.respond(EncodedHeader(header).field + (try finish(reply, header.revision)))
+                        call.respond(EncodedHeader(header).field + (try finish(reply, header)))
                     } catch {
                         call.fail(Status(error))
                     }

@@ -14,14 +14,12 @@ final class Upstream: @unchecked Sendable {
     /// For the proxy's own requests, of which clients can cause only a few at a time.
     let etcd: Etcd
     let forwarder: Forwarder
-    /// For the response cache's watches, whose events nobody has asked for and no keepalive should wait behind.
+    /// For the response cache's watches and refreshes, which no client has asked for, and so must not fill a thin link.
     let following: Etcd
     /// For the leasing cache.
     let leasing: Etcd
     /// The highest revision in the responses and events that went to clients.
     private(set) var seenRevision = 0
-    /// Called with the revision to which the store has gone back.
-    var restored: (Int) -> Void = { _ in }
     private let logger: Logger
     private let calls: ConnectionPool
     private let streams: ConnectionPool
@@ -39,7 +37,9 @@ final class Upstream: @unchecked Sendable {
         etcd = try Etcd(configuration)
         leasing = try Etcd(configuration)
         forwarder = Forwarder(etcd)
-        following = try Etcd(configuration)
+        var background = configuration
+        background.yieldsLink = true
+        following = try Etcd(background)
         calls = ConnectionPool(configuration)
         streams = ConnectionPool(configuration)
         monitor = ClusterMonitor(forwarder, configuration.endpoints, logger)
@@ -72,10 +72,7 @@ final class Upstream: @unchecked Sendable {
     func note(revision: Int) { seenRevision = max(seenRevision, revision) }
 
     /// A linearizable read has returned less than was seen before it.
-    func noteRestore(at revision: Int) {
-        seenRevision = revision
-        restored(revision)
-    }
+    func noteRestore(at revision: Int) { seenRevision = revision }
 
     // MARK: Calls
 
