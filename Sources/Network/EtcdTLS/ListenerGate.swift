@@ -11,6 +11,8 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
 
     private enum State {
         case silent
+        /// Its first bytes wait in a ``HandshakeQueue``.
+        case queued
         case handshaking
         /// The address is being looked up; what is read in the meantime waits.
         case checking
@@ -71,7 +73,7 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
     private func end(refusing reason: String, _ channel: any Channel) {
         switch state {
         case .welcome, .over: return
-        case .silent, .handshaking, .checking: state = .over
+        case .silent, .queued, .handshaking, .checking: state = .over
         }
         settle()
         early = []
@@ -100,18 +102,39 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
                 }
                 return end(refusing: "tls: first record does not look like a TLS handshake", context.channel)
             }
-            state = .handshaking
-            do {
-                try begin(context)
-            } catch {
-                return end(refusing: ConnectionFailure.text(error), context.channel)
-            }
-            context.pipeline.fireChannelRead(bytes)
+            early = [bytes]
+            enqueue(context)
         // More may arrive while the first bytes are still being handled: when a write fails, NIO reads the socket at
         // once.
-        case .checking, .welcome: early.append(unwrapInboundIn(data))
+        case .queued, .checking, .welcome: early.append(unwrapInboundIn(data))
         case .handshaking, .over: break
         }
+    }
+
+    private func enqueue(_ context: ChannelHandlerContext) {
+        state = .queued
+        let queue = listener.handshakes(on: context.eventLoop)
+        guard queue.isPaused else { return queue.run { self.shakeHands(context) } }
+        // The delay is ours, so the connection is not among those that make room for others.
+        if let number = number.take() { listener.pending.remove(number) }
+        _ = context.channel.setOption(.autoRead, value: false)
+        queue.run { [self, channel = context.channel] in
+            guard case .queued = state else { return }
+            number = listener.pending.add(channel)
+            _ = channel.setOption(.autoRead, value: true)
+            shakeHands(context)
+            channel.pipeline.fireChannelReadComplete()
+        }
+    }
+
+    private func shakeHands(_ context: ChannelHandlerContext) {
+        state = .handshaking
+        do {
+            try begin(context)
+        } catch {
+            return end(refusing: ConnectionFailure.text(error), context.channel)
+        }
+        for bytes in exchange(&early, with: []) { context.pipeline.fireChannelRead(bytes) }
     }
 
     /// Puts the library's TLS handler in front of this one.

@@ -27,6 +27,7 @@ public final class TLSListener: Sendable {
     private let source: MaterialSource
     let pending = PendingHandshakes(limit: TLSLimit.pendingHandshakes)
     private let certified = CertifiedConnections()
+    private let queues = Mutex<[ObjectIdentifier: HandshakeQueue]>([:])
 
     /// Reads the files that `settings` name. `complain` is called with what cannot be used in them, now and later on.
     public init(
@@ -39,6 +40,14 @@ public final class TLSListener: Sendable {
     }
 
     var materials: Materials { source.current() }
+
+    func handshakes(on loop: any EventLoop) -> HandshakeQueue {
+        queues.withLock { queues in
+            let queue = queues[ObjectIdentifier(loop)] ?? HandshakeQueue(loop)
+            queues[ObjectIdentifier(loop)] = queue
+            return queue
+        }
+    }
 
     /// The validity periods of the certificate files in use.
     package var validities: [CertificateValidity] { materials.validities }

@@ -16,7 +16,7 @@ final class AcceptLimit: ChannelDuplexHandler {
 
     /// Connections end on other event loops, so a full listener looks for room this often.
     private static let pause = TimeAmount.milliseconds(10)
-    /// The calls of other connections wait for the TLS handshakes of one turn, at about a millisecond each.
+    /// The calls of other connections wait while those of one turn are set up.
     private static let maximumInTurn = 128
 
     private let count: Count
