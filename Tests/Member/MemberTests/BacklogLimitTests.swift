@@ -5,11 +5,11 @@ import Testing
 @Suite struct BacklogLimitTests {
     /// Each entry has 100 bytes, and leaves a file of the next of `sizes`.
     @Test(arguments: [
-        (sizes: [100, 200, 300, 400, 500], quota: 0, lastTooOld: UInt64(0)),
-        // More bytes than a snapshot.
-        ([350, 350, 350, 350, 350], 0, 2),
+        (sizes: [200, 400, 600, 800, 1_000], quota: 0, lastTooOld: UInt64(0)),
+        // More for the follower's disk than a snapshot.
+        ([700, 700, 700, 700, 700], 0, 2),
         // More than fit under the quota.
-        ([400, 400, 400, 400], 1_000, 1),
+        ([800, 800, 800, 800], 1_400, 1),
         // Who left before the defragmentation has less room.
         ([700, 700, 400, 400], 1_000, 3),
         ([900], 1_000, 1),

@@ -38,7 +38,8 @@ struct BacklogLimit {
     mutating func note(index: UInt64, fileSize: Int, quota: Int) {
         (open.last, open.fileSize) = (index, max(open.fileSize, fileSize))
         var (bytes, peak) = (open.bytes, open.fileSize)
-        var fits: Bool { bytes <= fileSize && (quota <= 0 || peak + Self.growth(by: bytes) <= quota) }
+        // A follower writes entries twice, to its WAL and to `db`, and a snapshot once.
+        var fits: Bool { 2 * bytes <= fileSize && (quota <= 0 || peak + Self.growth(by: bytes) <= quota) }
         if !fits || open.bytes > fileSize / Self.stretchesPerFile {
             closed.append(exchange(&open, with: Stretch(fileSize: fileSize)))
             bytes = 0

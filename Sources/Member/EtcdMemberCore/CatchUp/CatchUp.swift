@@ -1,7 +1,7 @@
 import EtcdRaft
 import EtcdRaftMessages
 
-/// How a follower that lags gets entries from the leader's WAL, as long as they are fewer bytes than a snapshot.
+/// How a follower that lags gets entries from the leader's WAL, as long as they cost less than a snapshot.
 extension MemberCore {
     /// The first entry that a follower can be sent.
     package var firstAvailableIndex: UInt64 { archive?.firstIndex ?? log.firstIndex }
