@@ -6,6 +6,8 @@ package struct DropLimits: Sendable {
     /// The bytes of kept changes that move to other pages: a 32nd of the file, within these bounds. Below them the syncs would cost
     /// more than the writes, and above them the log's syncs would wait.
     package var rewrittenBytes = (256 << 10)...(8 << 20)
+    /// What the disk writes in the time of a sync. Where that is more, it counts instead, up to four times the upper bound.
+    package var bytesPerSync = 0
     /// The drops that wait for a commit: three times the writes that make one due, so that a compaction outruns them.
     package var count = 3 * BackendOptions.defaultBatchLimit
     /// The member's quota; 0 or less for none.
@@ -15,7 +17,8 @@ package struct DropLimits: Sendable {
 
     /// The bytes that one commit may move. Near the quota it takes the free pages, or a small part of the room that is left.
     func share(fileSize: Int, sizeInUse: Int) -> Int {
-        let share = min(max(fileSize / 32, rewrittenBytes.lowerBound), rewrittenBytes.upperBound)
+        let usual = min(max(fileSize / 32, rewrittenBytes.lowerBound), rewrittenBytes.upperBound)
+        let share = max(usual, min(bytesPerSync, 4 * rewrittenBytes.upperBound))
         return min(share, max(growth(of: fileSize), (fileSize - sizeInUse) / 2))
     }
 
@@ -25,7 +28,7 @@ package struct DropLimits: Sendable {
     func budget(share: Int, newBytes: Int, fileSize: Int) -> DropBudget {
         DropBudget(
             rewritten: max(share, newBytes), growth: max(growth(of: fileSize), newBytes),
-            read: 4 * max(rewrittenBytes.upperBound, newBytes))
+            read: 4 * max(rewrittenBytes.upperBound, share, newBytes))
     }
 }
 

@@ -226,6 +226,23 @@ import Testing
         #expect(window.size == size << 20)
     }
 
+    /// A flood fills each batch. Once the disk is known, a batch takes a few syncs, and the disk is busy for much of that.
+    @Test(arguments: [2, 5, 12, 100], [5, 200, 1_200])
+    func aFloodsBatchesFollowTheDisk(mebibytesPerSecond: Int, sync: Int) {
+        var window = ProposalWindow(.init(minimum: 1 << 20, maximum: 256 << 20))
+        func time(_ bytes: Int) -> Int64 { Int64(sync + bytes * 1_000 / (mebibytesPerSecond << 20)) }
+        var (now, batches) = (Int64(0), [Int64]())
+        for round in 0..<20 {
+            let bytes = round < 2 ? 100 : window.size
+            now += time(bytes)
+            window.noteWrite(bytes: bytes, milliseconds: time(bytes))
+            window.noteLatency(time(bytes), bytes: bytes, isLight: bytes <= 1 << 20, now: now)
+            batches.append(time(bytes))
+        }
+        let allowed = Int64(3 * sync / 2)...4 * time(1 << 20)
+        #expect(batches.suffix(12).allSatisfy(allowed.contains), "\(batches)")
+    }
+
     @Test func oneHiccupOfSeveralPeersIsOneWrite() {
         var writes = PeerWrites()
         let responses: [(peer: UInt64, tick: Int)] = [(2, 0), (3, 0), (2, 21), (3, 22), (3, 43)]

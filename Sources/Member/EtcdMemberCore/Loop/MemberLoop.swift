@@ -284,6 +284,7 @@ package final class MemberLoop {
 
     /// The commit to begin now, if one is due. Call it after ``settle()``.
     package func nextCommit() -> Commit? {
+        core.applier.backend.dropLimits.bytesPerSync = requests.bytesPerSync
         switch schedule.beginIfDue(core, now: now, bytes: pace.uncommittedBytes / 4) {
         case nil: return nil
         case .nothing(let waiters):

@@ -21,9 +21,12 @@ struct ProposalWindow {
     static let tolerance: Int64 = 20
     /// How much the window may grow by one measurement, which may have been lucky.
     private static let maximumGrowth = 8
-    /// The milliseconds in which disks write the minimum window. What the slowest would need of a write's time says nothing about
-    /// its sync, and what a usual one writes in the time of a sync is worth waiting for.
-    private static let diskTime = (slowest: 100, usual: 10)
+    /// The milliseconds in which a usual disk writes the minimum window.
+    private static let usualDiskTime = 10
+    /// A disk may be this many times slower than is believed, so only the rest of a write's time counts as its sync.
+    private static let diskMargin = 10
+    /// In minimum windows.
+    private static let initialSize = 4
 
     let bounds: Bounds
     private var measured: Int
@@ -33,26 +36,52 @@ struct ProposalWindow {
     private var suspect: (bytes: Int, latency: Int64, end: Int64)?
     /// By log, how long the last two syncs took and the present one has taken so far, in milliseconds.
     private var syncs = (before: SIMD2<Int64>(), last: SIMD2<Int64>(), present: SIMD2<Int64>())
+    /// By log, the bytes of the write that last made its syncs look slower.
+    private var syncBytes = SIMD2<Int>()
+    /// The milliseconds in which the disks are believed to write the minimum window.
+    private var diskTime = usualDiskTime
     /// One slow sync is a hiccup, and no reason to fill a thin link.
     private var sync: Int64 { pointwiseMin(syncs.last, pointwiseMax(syncs.before, syncs.present)).max() }
 
     init(_ bounds: Bounds) {
         self.bounds = bounds
-        measured = 4 * bounds.minimum
+        measured = Self.initialSize * bounds.minimum
     }
 
     /// Where syncs take seconds there is no time to grow step by step, so the time of a sync sets a floor.
-    var size: Int {
-        min(bounds.maximum, max(bounds.minimum, measured, Int(sync) * bounds.minimum / Self.diskTime.usual))
-    }
+    var size: Int { min(bounds.maximum, max(bounds.minimum, measured, bytesPerSync)) }
+
+    /// What the disks write in the time of a sync, which is worth waiting for.
+    private var bytesPerSync: Int { Int(sync) * bounds.minimum / diskTime }
+
+    /// The same for this member's last sync alone.
+    var bytesPerOwnSync: Int { Int(syncs.last[Log.own.rawValue]) * bounds.minimum / diskTime }
 
     /// `log` took `milliseconds` to write and sync at most `bytes`.
+    ///
+    /// One write cannot tell a slow sync from a low throughput, so the sync is blamed and the floor rises, as etcd would send it all.
+    /// If the bytes that this lets in take over twice as long as expected, it was the throughput.
     mutating func noteWrite(of log: Log = .own, bytes: Int, milliseconds: Int64) {
-        let writing = Int64(bytes * Self.diskTime.slowest / bounds.minimum)
-        let last = syncs.last[log.rawValue]
+        let time = Int(milliseconds) * bounds.minimum / max(1, bytes)
+        let isByFloor = bytes > Self.initialSize * bounds.minimum && bytes <= 2 * bytesPerSync
+        let expected = sync + Int64(bytes * diskTime / bounds.minimum)
+        if isByFloor, milliseconds > 2 * expected {
+            diskTime = time
+            for log in syncBytes.indices { syncs.last[log] = max(0, syncs.last[log] - writing(syncBytes[log])) }
+        } else if log == .own, bytes >= bounds.minimum {
+            diskTime = max(Self.usualDiskTime, min(diskTime, time))
+        }
+        let (last, least) = (syncs.last[log.rawValue], milliseconds - writing(bytes))
+        if least > last { syncBytes[log.rawValue] = bytes }
         syncs.before[log.rawValue] = last
-        syncs.last[log.rawValue] = max(0, min(milliseconds, max(last, milliseconds - writing)))
+        syncs.last[log.rawValue] = max(0, min(milliseconds, max(last, least)))
     }
+
+    /// The longest that the disks may need for `bytes`, without a sync.
+    private func writing(_ bytes: Int) -> Int64 { Int64(bytes * Self.diskMargin * diskTime / bounds.minimum) }
+
+    /// The load is over. What it has shown of the disks may have been a hiccup, and must not hold back the next.
+    mutating func noteIdle() { diskTime = Self.usualDiskTime }
 
     /// The writes that are under way have taken so many milliseconds.
     mutating func notePresentWrites(own: Int64, peer: Int64) { syncs.present = SIMD2(own, peer) }

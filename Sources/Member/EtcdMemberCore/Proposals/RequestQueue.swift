@@ -223,10 +223,13 @@ struct RequestQueue {
         }
     }
 
+    var bytesPerSync: Int { queue.window.bytesPerOwnSync }
+
     private mutating func noteWrites(_ core: MemberCore) {
         let tick = core.settings.heartbeatMilliseconds
         if let write = core.watchdog.takeLastWrite() {
             queue.window.noteWrite(bytes: write.bytes, milliseconds: write.milliseconds)
+            if !queue.isBusy { queue.window.noteIdle() }
         }
         if let ticks = core.peerWrites.takeLastWrite() {
             queue.window.noteWrite(of: .peer, bytes: queue.bytesInFlight, milliseconds: Int64(ticks) * tick)
