@@ -39,10 +39,17 @@ package final class CacheSimulation {
     /// Grows when connections break, which loses what is on its way.
     private var connection = 0
     private var (delay, lag, isDown) = (Int64(1_000), 0, false)
-    private var watches: [Int: (request: RangeRequest, sent: Int64, arrival: Int64)] = [:]
+    private var watches: [Int: (request: RangeRequest, sent: Int64)] = [:]
     /// What clients know of each read's keys, and the reads that etcd's proxy would have a response to, which hides none of that.
     private var (seen, held) = ([RangeRequest: Int64](), Set<RangeRequest>())
-    private var lastWrite: Int64 = 0
+    /// The highest revision that the proxy has heard of for each read that was made.
+    private var fetched: [RangeRequest: Int64] = [:]
+    /// When a write of a read's keys was last acknowledged.
+    private var writtenAt: [RangeRequest: Int64] = [:]
+    /// The watches' stream: when all that was sent will have arrived, and what has since the last tick.
+    private var stream = (number: 0, arrival: Int64(0), bytes: 0)
+    /// The milliseconds in which some read has waited for a refresh, and the end of the last such wait.
+    private var waited = (total: Int64(0), until: Int64(0))
     /// The bytes of events less those of responses.
     private var excess: [RangeRequest: Int] = [:]
     private var (readers, open) = (0, Set<Int>())
@@ -65,6 +72,7 @@ package final class CacheSimulation {
 
     package func run() -> SimulationReport {
         let restores = random.one(in: 4)
+        tick()
         for _ in 0..<10 {
             (delay, lag) = (random.pick([1_000, 100_000, 3 * Self.second]), random.pick([0, 3]))
             isDown = random.one(in: 5)
@@ -110,11 +118,14 @@ package final class CacheSimulation {
         switch random.below(12) {
         case 0, 1: write(key)
         case 2:
+            held = held.filter { !Self.has(key, $0) }
+            update { $0.send(.put(PutRequest(key: [key])), isForEverybody: true) }
             call({ self.write(key) }) { [self] revision in
                 guard let revision else { return }
-                lastWrite = max(lastWrite, revision)
-                for request in requests where Self.has(key, request) {
+                for request in requests where Self.has(key, request) && fetched[request] != nil && !isSmall {
                     seen[request] = max(seen[request] ?? 0, revision)
+                    fetched[request] = max(fetched[request] ?? 0, revision)
+                    writtenAt[request] = simulator.now
                     held.remove(request)
                 }
                 update { $0.wrote(key: [key], rangeEnd: random.pick([[], [key + 1]]), at: revision) }
@@ -135,7 +146,7 @@ package final class CacheSimulation {
             number: readers, request: request, deadline: now + (isSettled ? 5_000 : random.pick([20, 5_000])),
             began: now,
             least: seen[request] ?? 0, isSettled: isSettled)
-        update { $0.read(request, by: reader, now: now, deadline: reader.deadline) }
+        update { $0.read(request, by: reader, client: 1, deadline: reader.deadline) }
     }
 
     private func finish(_ reader: Reader, _ response: [UInt8]?) {
@@ -147,17 +158,15 @@ package final class CacheSimulation {
         )
     }
 
-    /// An evicted response takes its revision along, so a small cache owes only clients' own writes.
+    /// An evicted response takes its revision along, so a small cache may go back.
     private func note(_ response: [UInt8], shownFor request: RangeRequest) {
-        guard !isSmall else { return }
-        let revision = Self.revision(of: response)
-        if revision >= max(lastWrite, seen[request] ?? 0) { held.insert(request) }
-        seen[request] = max(seen[request] ?? 0, revision)
+        if !isSmall { seen[request] = max(seen[request] ?? 0, Self.revision(of: response)) }
     }
 
     // MARK: The cache's owner
 
     private func update(_ change: (inout ResponseCache<Reader>) -> Void) {
+        cache.now = now
         change(&cache)
         recorder.check(cache.bytes <= limits.bytes && cache.count <= 2 * limits.responses, "the cache is too large")
         for order in cache.takeOrders() { carryOut(order) }
@@ -170,6 +179,9 @@ package final class CacheSimulation {
             recorder.check(now < reader.deadline && now - reader.began <= CacheLimits.wait, "a cached read is late")
             recorder.check(
                 wasRestored || Self.revision(of: response) >= reader.least, "a cached read goes back in time")
+            if now > reader.began { waited = (waited.total + now - max(reader.began, waited.until), now) }
+            recorder.check(
+                waited.total <= 2 * CacheLimits.wait + now / CacheLimits.waitingPart, "a client waits too much")
             note(response, shownFor: reader.request)
             finish(reader, response)
         case .forward(let reader, let least):
@@ -186,19 +198,27 @@ package final class CacheSimulation {
                 update { $0.refreshed(id, response, revision: Self.revision(of: response)) }
             }
         case .watch(let id, let request, let revision):
-            watches[id] = (request, revision, simulator.now)
+            watches[id] = (request, revision)
             sendEvents()
+        case .requestProgress: send(bytes: 0) { self.update { $0.progressed() } }
+        case .closeStream:
+            count("streamLagged")
+            stream = (stream.number + 1, 0, 0)
         case .cancel(let id): watches[id] = nil
         }
     }
 
     private func forward(_ request: RangeRequest, least: Int64, _ done: @escaping ([UInt8]?) -> Void) {
-        let epoch = cache.epoch
+        let (ticket, askedAt) = (cache.ticket, simulator.now)
         fetch(request) { [self] response in
             if let response {
-                note(response, shownFor: Self.serializable(request))
+                let cached = Self.serializable(request)
+                if !isSmall, askedAt > writtenAt[cached] ?? -1, Self.revision(of: response) >= fetched[cached] ?? 0 {
+                    held.insert(cached)
+                }
+                note(response, shownFor: cached)
                 update {
-                    $0.note(response, to: request, revision: Self.revision(of: response), least: least, epoch: epoch)
+                    $0.note(response, to: request, revision: Self.revision(of: response), least: least, askedAt: ticket)
                 }
             }
             done(response)
@@ -232,8 +252,11 @@ package final class CacheSimulation {
 
     private func fetch(_ request: RangeRequest, _ done: @escaping ([UInt8]?) -> Void) {
         count("fetched")
+        let cached = Self.serializable(request)
+        fetched[cached] = fetched[cached] ?? 0
         call({ self.response(to: request) }) { [self] response in
-            excess[Self.serializable(request), default: 0] -= response?.count ?? 0
+            excess[cached, default: 0] -= response?.count ?? 0
+            fetched[cached] = max(fetched[cached] ?? 0, response.map(Self.revision) ?? 0)
             done(response)
         }
     }
@@ -257,11 +280,26 @@ package final class CacheSimulation {
             for change in history.dropFirst(Int(watch.sent)) {
                 watch.sent += 1
                 guard Self.has(change.key, watch.request) else { continue }
-                watch.arrival = max(watch.arrival, simulator.now + random.delay(around: delay))
-                simulator.at(watch.arrival) { [revision = watch.sent] in self.deliver(change, at: revision, to: id) }
+                send(bytes: change.bytes) { [revision = watch.sent] in self.deliver(change, at: revision, to: id) }
             }
             watches[id] = watch
         }
+    }
+
+    /// The stream carries 64 KiB in a round trip.
+    private func send(bytes: Int, _ arrive: @escaping () -> Void) {
+        stream.arrival = max(stream.arrival, simulator.now + delay) + 2 * delay * Int64(bytes) / 65_536
+        simulator.at(stream.arrival) { [self, number = stream.number] in
+            guard number == stream.number else { return }
+            stream.bytes += bytes
+            arrive()
+        }
+    }
+
+    private func tick() {
+        let bytes = exchange(&stream.bytes, with: 0)
+        update { $0.tick(streamBytes: bytes) }
+        simulator.after(Self.second, tick)
     }
 
     private func deliver(_ change: Change, at revision: Int64, to id: Int) {
@@ -276,6 +314,7 @@ package final class CacheSimulation {
 
     private func breakConnections(restoring: Bool) {
         connection += 1
+        stream = (stream.number + 1, 0, 0)
         for id in watches.keys.sorted() { update { $0.endWatch(id) } }
         guard restoring else { return }
         count("restored")

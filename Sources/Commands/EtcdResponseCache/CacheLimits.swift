@@ -4,6 +4,8 @@ package struct CacheLimits: Sendable {
     package static let wait: Int64 = 250
     /// A reader waits for at most this part of its time, which leaves the rest for the way back.
     static let deadlinePart: Int64 = 4
+    /// In the long run, a client waits for at most this part of the time.
+    package static let waitingPart: Int64 = 10
     /// The bytes of events that a watch may bring beyond the size of its response: a burst of small changes.
     package static let loan = 16 << 10
     /// The longest key and range end of a cached read. They are sent on the watch stream that all reads share.

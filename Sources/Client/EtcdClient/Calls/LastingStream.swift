@@ -86,6 +86,8 @@ final class LastingStream {
         if !isClosed { engine.add(self) }
     }
 
+    var receivedBytes: Int { stream?.call.receivedBytes ?? 0 }
+
     /// Opens the stream if it is needed and not there.
     func open() {
         guard stream == nil, pause == nil, !isClosed, let user else { return }

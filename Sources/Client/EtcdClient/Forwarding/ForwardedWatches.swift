@@ -15,21 +15,20 @@ package final class ForwardedWatches {
     /// - Parameters:
     ///   - progressed: gets the revision that all watches have reached, after ``requestProgress()``.
     ///   - failed: gets the reason whenever a stream has ended.
+    ///   - lost: is called whenever a stream is gone, also one that was left for another member.
     package init(
         fields: [(String, String)], over forwarder: Forwarder, progressed: @escaping (Etcd.ResponseHeader) -> Void,
-        failed: @escaping (EtcdError) -> Void
+        failed: @escaping (EtcdError) -> Void, lost: (() -> Void)? = nil
     ) {
         self.forwarder = forwarder
         hub = WatchHub(fields: fields, engine: forwarder.engine)
         hub.progressed = progressed
         hub.streamFailed = failed
-    }
-
-    /// Watches whose owner hears whenever their stream is `lost`.
-    package convenience init(fields: [(String, String)], over forwarder: Forwarder, lost: @escaping () -> Void) {
-        self.init(fields: fields, over: forwarder, progressed: { _ in }, failed: { _ in })
         hub.streamLost = lost
     }
+
+    /// What the present stream has brought, for cancelled watches too.
+    package var receivedBytes: Int { hub.receivedBytes }
 
     /// Adds a watch of the keys from `key` to `rangeEnd`, as etcd's messages write them. With `start` 0, it sees what happens from
     /// now on. Events have their keys without `prefix`. Returns the watch's number.

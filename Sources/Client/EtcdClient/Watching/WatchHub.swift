@@ -69,6 +69,8 @@ final class WatchHub {
 
     func note(revision: Int64, for id: Int) { stream(of: id)?.note(revision: revision, for: id) }
 
+    var receivedBytes: Int { streams.reduce(0) { $0 + $1.receivedBytes } }
+
     /// Asks the server how far all watches are.
     func requestProgress() {
         if streams.isEmpty, !isClosed { _ = streamForNewWatches() }

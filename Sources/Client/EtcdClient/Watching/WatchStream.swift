@@ -54,6 +54,7 @@ final class WatchStream: LastingStreamUser {
     func remove(_ id: Int) { perform(session.remove(id)) }
     func note(revision: Int64, for id: Int) { session.note(revision: revision, for: id) }
     func requestProgress() { perform(session.requestProgress()) }
+    var receivedBytes: Int { stream.receivedBytes }
     func close() { stream.close() }
 
     private func perform(_ actions: [WatchSession.Action]) {

@@ -70,33 +70,42 @@ final class KeyValueCalls: @unchecked Sendable {
 
     // MARK: Reads
 
-    /// The cache's epoch, if what `caller` reads may be cached.
-    private func cacheEpoch(for caller: Caller) -> Int? {
-        caller.token == nil && floor == nil ? reads.cache.epoch : nil
+    /// The cache's ticket, if what `caller` reads may be cached.
+    private func cacheTicket(for caller: Caller) -> Int? {
+        caller.token == nil && floor == nil ? reads.cache.ticket : nil
     }
 
     private func range(_ call: UnaryCall, _ message: [UInt8]) {
         let caller = Caller(call.metadata)
         answering(call) {
             let request = try message.withUnsafeBytes { bytes throws(WireError) in try RangeRequest(decoding: bytes) }
-            if caller.token == nil, let leased, .now() >= ownsKeysFrom, leased.answer(call, request) { return }
-            if cacheEpoch(for: caller) != nil {
-                if request.serializable { return reads.read(request, for: call) }
-                reads.update { $0.expect(request) }
-            }
+            let ticket = cacheTicket(for: caller)
+            if ticket != nil, !request.serializable { reads.update { $0.expect(request) } }
+            if caller.token == nil, try answerFromLease(call, request, askedAt: ticket) { return }
+            if ticket != nil, request.serializable { return reads.read(request, for: call) }
             // What is written while the read is in flight need not be in it.
             fetch(request, for: call, least: request.serializable && request.revision <= 0 ? Int64(floor ?? 0) : 0)
         }
     }
 
+    /// The cache gets these responses too, for when the lease has ended.
+    private func answerFromLease(_ call: UnaryCall, _ request: RangeRequest, askedAt ticket: Int?) throws -> Bool {
+        guard let leased, .now() >= ownsKeysFrom else { return false }
+        return try leased.answer(call, request) { [self] response, header in
+            var linearizable = request
+            linearizable.serializable = false
+            try note(.range(linearizable), response, header, askedAt: ticket)
+        }
+    }
+
     private func fetch(_ request: RangeRequest, for call: UnaryCall, least: Int64) {
         let caller = Caller(call.metadata)
-        let epoch = cacheEpoch(for: caller)
+        let ticket = cacheTicket(for: caller)
         ask(call, caller, keyspace?.full(request) ?? request, from: Int(least), least > 0 ? Tour() : nil) {
             [self] answer, revision in
             note(revision: revision)
-            if let epoch {
-                reads.update { $0.note(answer, to: request, revision: Int64(revision), least: least, epoch: epoch) }
+            if let ticket {
+                reads.update { $0.note(answer, to: request, revision: Int64(revision), least: least, askedAt: ticket) }
             }
             call.respond(answer)
         }
@@ -139,7 +148,7 @@ final class KeyValueCalls: @unchecked Sendable {
 
     private func write(_ method: EtcdMethod, _ call: UnaryCall, _ message: [UInt8], _ shape: Keyspace.Shape) {
         let caller = Caller(call.metadata)
-        let epoch = cacheEpoch(for: caller)
+        let ticket = cacheTicket(for: caller)
         // Decoded again for the response, so that a write that waits holds its values once.
         @Sendable func decoded() throws -> RequestOp {
             try message.withUnsafeBytes {
@@ -153,14 +162,16 @@ final class KeyValueCalls: @unchecked Sendable {
         @Sendable func send(_ asked: [UInt8]) {
             calls.ask(method, call, caller, asked) { [self] reply in
                 let response = try stripped(reply, shape)
-                try note(decoded(), response, Etcd.ResponseHeader(ofReply: reply), epoch: epoch)
+                try note(decoded(), response, Etcd.ResponseHeader(ofReply: reply), askedAt: ticket)
                 call.respond(response)
             }
         }
-        guard keyspace != nil || leased != nil else { return send(message) }
         answering(call) {
             let own = try decoded()
+            reads.update { $0.send(own, isForEverybody: ticket != nil) }
+            guard keyspace != nil || leased != nil else { return send(message) }
             if case .txn(let request) = own, caller.token == nil, let reply = leased?.response(to: request) {
+                try note(own, reply, Etcd.ResponseHeader(ofReply: reply), askedAt: ticket)
                 return call.respond(reply)
             }
             let (operation, keys) = (keyspace?.full(own) ?? own, own.writtenKeys)
@@ -169,7 +180,7 @@ final class KeyValueCalls: @unchecked Sendable {
             else { return send(operation.encodedRequest) }
             leased.write(call, operation, keys) { [self] reply, header in
                 let response = try stripped(reply, shape)
-                try note(own, response, header, epoch: epoch)
+                try note(own, response, header, askedAt: ticket)
                 return response
             } failed: { [self] status in
                 guard caller.token != nil, status.refusesAccess, !call.isCancelled else { return call.fail(status) }
@@ -189,13 +200,15 @@ final class KeyValueCalls: @unchecked Sendable {
     }
 
     /// Ensures that a client reads its own writes.
-    private func note(_ operation: RequestOp, _ response: [UInt8], _ header: Etcd.ResponseHeader, epoch: Int?) throws {
+    private func note(_ operation: RequestOp, _ response: [UInt8], _ header: Etcd.ResponseHeader, askedAt ticket: Int?)
+        throws
+    {
         note(revision: header.revision)
         try response.withUnsafeBytes { response in
             try reads.update {
                 try $0.note(
                     operation, response: response, header: EncodedHeader(header).field,
-                    revision: Int64(header.revision), epoch: epoch)
+                    revision: Int64(header.revision), askedAt: ticket)
             }
         }
     }

@@ -18,11 +18,9 @@ final class CachedReads: @unchecked Sendable {
     private let keyspace: Keyspace?
     private let metrics: ProxyMetrics
     private let forwarder: Forwarder
-    private lazy var watches = ForwardedWatches(fields: [], over: forwarder) { [unowned self] in
-        // Not from within the stream.
-        let lost = followers.keys.sorted()
-        forwarder.eventLoop.execute { self.update { cache in for id in lost { cache.endWatch(id) } } }
-    }
+    private lazy var watches = makeWatches()
+    /// What their stream had brought at the last tick.
+    private var streamBytes = 0
     private var followers: [Int: Follower] = [:]
     private var refreshes: [Int: ForwardedCall] = [:]
     private var isUpdating = false
@@ -32,17 +30,34 @@ final class CachedReads: @unchecked Sendable {
         self.keyspace = keyspace
         self.metrics = metrics
         forwarder = Forwarder(calls.upstream.following)
+        forwarder.eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [self] _ in
+            let before = exchange(&streamBytes, with: watches.receivedBytes)
+            update { [streamBytes] in $0.tick(streamBytes: max(0, streamBytes - before)) }
+        }
+    }
+
+    /// A member without a leader hears of no changes.
+    private func makeWatches() -> ForwardedWatches {
+        var caller = Caller()
+        caller.needsLeader = true
+        return ForwardedWatches(fields: caller.fields, over: forwarder) { [unowned self] _ in
+            update { $0.progressed() }
+        } failed: { _ in
+        } lost: { [unowned self] in
+            // Not from within the stream.
+            let lost = followers.keys.sorted()
+            forwarder.eventLoop.execute { self.update { cache in for id in lost { cache.endWatch(id) } } }
+        }
     }
 
     func read(_ request: RangeRequest, for call: UnaryCall) {
-        let now = Self.milliseconds(.now())
-        // While no member answers, no refresh is worth waiting for.
-        let deadline = calls.upstream.monitor.isSilent ? now : call.deadline.map(Self.milliseconds) ?? .max
-        update { $0.read(request, by: (call, request), now: now, deadline: deadline) }
+        let deadline = call.deadline.map(Self.milliseconds) ?? .max
+        update { $0.read(request, by: (call, request), client: call.connectionNumber, deadline: deadline) }
     }
 
     /// Changes the cache, and carries out what follows from it, in order.
     func update(_ change: (inout Cache) throws -> Void) rethrows {
+        cache.now = Self.milliseconds(.now())
         try change(&cache)
         guard !exchange(&isUpdating, with: true) else { return }
         while case let orders = cache.takeOrders(), !orders.isEmpty { orders.forEach(carryOut) }
@@ -70,6 +85,10 @@ final class CachedReads: @unchecked Sendable {
             followers[id] = follower
             follower.watch = watches.add(
                 key: keys.key, rangeEnd: keys.rangeEnd, from: revision + 1, previous: false, to: follower)
+        case .requestProgress: watches.requestProgress()
+        case .closeStream:
+            followers = [:]
+            exchange(&watches, with: makeWatches()).close()
         case .cancel(let id):
             refreshes.removeValue(forKey: id)?.cancel()
             if let watch = followers.removeValue(forKey: id)?.watch { watches.remove(watch) }

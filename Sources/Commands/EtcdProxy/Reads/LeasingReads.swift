@@ -25,10 +25,15 @@ final class LeasingReads: Sendable {
     func withoutOwnedKeys() -> LeasingReads { LeasingReads(etcd, prefix: prefix) }
 
     /// Responds to `call` if the request is for the current value of a single key.
-    func answer(_ call: UnaryCall, _ request: RangeRequest) -> Bool {
+    func answer(
+        _ call: UnaryCall, _ request: RangeRequest,
+        observe: @escaping @Sendable ([UInt8], Etcd.ResponseHeader) throws -> Void
+    ) throws -> Bool {
         guard Self.isOfOneKey(request) else { return false }
         if let (pair, header) = cache.withCached({ $0(Etcd.Bytes(request.key)) }) {
-            call.respond(EncodedHeader(header).field + Self.response(to: request, pair))
+            let response = Self.response(to: request, pair)
+            try observe(response, header)
+            call.respond(EncodedHeader(header).field + response)
             return true
         }
         // Acquiring a key takes a quorum.
@@ -36,8 +41,9 @@ final class LeasingReads: Sendable {
         run(call) { [cache] in
             let (pair, header) = try await cache.find(Etcd.Bytes(request.key))
             return (Self.response(to: request, pair), header)
-        } finish: { reply, _ in
-            reply
+        } finish: { reply, header in
+            try observe(reply, header)
+            return reply
         } failed: {
             call.fail($0)
         }

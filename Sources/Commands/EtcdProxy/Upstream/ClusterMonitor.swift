@@ -23,7 +23,7 @@ final class ClusterMonitor {
 
     private let forwarder: Forwarder
     private let logger: Logger
-    private(set) var isSilent = false
+    private var isSilent = false
     private var isSuspected = false
     private var isAsking = false
     private var hasAskedLately = false
