@@ -52,6 +52,29 @@ def test_an_idle_watch_behind_the_compaction_outlasts_a_pause(member, proxy_to):
     assert [event.kv.value for event in watch.events(1)] == [b"after"]
 
 
+def test_an_idle_watch_waits_for_its_member_while_the_others_move(cluster_with, proxy_to):
+    cluster = cluster_with(OURS, OURS, OURS)
+    client = Client(proxy_to("grpc-proxy", cluster.endpoints()).endpoint)
+    idle, busy = client.watch(), client.watch()
+    idle.created(key=b"idle")
+    busy.created(key=b"busy")
+    wait_for_watchers(2, *cluster.members)
+    other, _, stalled = sorted(
+        cluster.members, key=lambda one: metrics.scrape(f"http://{one.endpoint}")["etcd_debugging_mvcc_watcher_total"].value())
+    cluster.move_leader(other)
+    revision = [other.put("busy") for _ in range(5)][-1].header.revision
+    busy.events(5)
+    other.ask("KV.Compact", revision=revision)
+    halt(stalled.process.pid)
+    try:
+        for key in ("idle", "busy"):
+            other.put(key, "meanwhile")
+        assert [event.kv.value for event in busy.events(1)] == [b"meanwhile"]
+    finally:
+        os.kill(stalled.process.pid, signal.SIGCONT)
+    assert [event.kv.value for event in idle.events(1)] == [b"meanwhile"]
+
+
 def test_an_idle_watch_behind_the_compaction_outlasts_a_denied_one(member, directory):
     """The new watch is tried again with a new token, which needs another stream."""
     with closing(UserCalls(member)) as calls:

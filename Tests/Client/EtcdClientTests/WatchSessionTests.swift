@@ -253,6 +253,18 @@ import Testing
         #expect(first.take() == ["→ cancel 100", "hand over [1]"])
     }
 
+    @Test func onlyWatchesBehindTheCompactionStayWithAStalledMember() throws {
+        var first = try watching(after: 1)
+        for (id, key) in [(2, "b"), (3, "c")] { first.note(first.session.add(id, subject(key))) }
+        try first.receive(Self.created(101, at: 9))
+        _ = first.take()
+        #expect(first.session.positions.map(\.next) == [2, 10])
+        first.note(first.session.keepOnly(upTo: 2))
+        try first.receive(Self.events(101, [("b", 10)]))
+        try first.receive(Self.events(100, [("a", 11)]))
+        #expect(first.take() == ["→ cancel 101", "hand over [2, 3]", "watch 1: a@11 up to 11"])
+    }
+
     private static func header(at revision: Int) -> Etcd.ResponseHeader {
         var header = Etcd.ResponseHeader()
         header.revision = revision

@@ -68,7 +68,7 @@ import Testing
         cache.refreshed(refresh, [0], revision: 4)
         #expect(orders() == ["confirm"])
         cache.refreshed(refresh, [2], revision: revision)
-        #expect(orders() == ["watch after \(revision)", "respond [2]"])
+        #expect(orders() == ["respond [2]"])
     }
 
     @Test(arguments: [(true, "forward from 5"), (false, "respond [1]")])

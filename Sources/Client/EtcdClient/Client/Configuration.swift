@@ -35,6 +35,10 @@ extension Etcd {
         package var keepsIdleConnectionsAlive = false
         /// Whether a member may have only 64 KiB on its way, so that other connections wait behind no more than that.
         package var yieldsLink = false
+        /// How long a watch waits for its stalled member, if it could not resume at another because of a compaction.
+        package var strandedWatchTimeout = Duration.seconds(4)
+        /// For watches that etcd's programs would leave waiting forever. Beyond it, their readers had better list again.
+        package static let longStrandedWatchTimeout = Duration.seconds(60)
         /// Whether watches and lease keepalives require a leader: a member that has lost its leader ends them, and the
         /// client moves them to another. For other calls, see ``Etcd/requiringLeader()``.
         public var requiresLeader = true

@@ -6,18 +6,19 @@ package protocol ForwardedWatchReceiver: AnyObject {
     func ended(_ error: any Error)
 }
 
-/// Watches on one stream, which go on at another member whenever it is lost.
+/// Watches that share a stream, and go on at another member whenever it is lost.
 package final class ForwardedWatches {
     private let hub: WatchHub
     private let forwarder: Forwarder
 
     /// Watches on a stream whose head has `fields`.
     /// - Parameters:
-    ///   - progressed: gets the revision that all watches have reached, after ``requestProgress()``.
+    ///   - progressed: gets the revision that these watches have reached, after ``requestProgress()``.
     ///   - failed: gets the reason whenever a stream has ended.
     ///   - lost: is called whenever a stream is gone, also one that was left for another member.
     package init(
-        fields: [(String, String)], over forwarder: Forwarder, progressed: @escaping (Etcd.ResponseHeader) -> Void,
+        fields: [(String, String)], over forwarder: Forwarder,
+        progressed: @escaping (Etcd.ResponseHeader, [Int]) -> Void,
         failed: @escaping (EtcdError) -> Void, lost: (() -> Void)? = nil
     ) {
         self.forwarder = forwarder

@@ -29,8 +29,8 @@ final class WatchHub {
     private var lastFailure: EtcdMessages.EtcdError?
     private var nextID = 0
     private var isClosed = false
-    /// Gets the revision that all watches have reached, instead of each of them. That keeps them on one stream.
-    var progressed: ((ResponseHeader) -> Void)?
+    /// Gets the revision that the watches of a stream have reached, instead of each of them. A refusal then opens no second stream.
+    var progressed: ((ResponseHeader, [Int]) -> Void)?
     /// Gets the reasons for which streams ended.
     var streamFailed: ((EtcdError) -> Void)?
     /// Called whenever a stream is gone, also one that was left for another member.
@@ -97,8 +97,7 @@ final class WatchHub {
 
     /// Whether new watches would have a stream if `stream` took no more.
     func hasStream(besides stream: WatchStream) -> Bool {
-        progressed == nil
-            && (streams.count < Self.maximumStreams || streams.contains { $0 !== stream && $0.takesWatches })
+        streams.count < Self.maximumStreams || streams.contains { $0 !== stream && $0.takesWatches }
     }
 
     func handOver(_ handover: WatchSession.Handover) {
@@ -122,7 +121,7 @@ final class WatchHub {
     }
 
     func reached(_ header: ResponseHeader, _ ids: [Int]) {
-        if let progressed { return progressed(header) }
+        if let progressed { return progressed(header, ids) }
         for id in ids { deliver(WatchBatch(of: header), to: id, cost: WatchSession.progressCost) }
     }
 

@@ -132,10 +132,10 @@ struct WatchSession {
     /// The first key of some watch on the stream.
     var someKey: Bytes? { stream?.created.values.min().flatMap { entries[$0]?.subject.keys.start } }
 
-    /// The watch on the stream that would go on at the oldest revision.
-    var oldest: (key: Bytes, next: Int64)? {
-        let running = stream?.created.values.sorted().compactMap { entries[$0] }.filter { $0.next > 0 }
-        return running?.min { $0.next < $1.next }.map { ($0.subject.keys.start, $0.next) }
+    /// Where the watches on the stream would go on, the oldest first.
+    var positions: [(key: Bytes, next: Int64)] {
+        let running = (stream?.created.values.sorted() ?? []).compactMap { entries[$0] }.filter { $0.next > 0 }
+        return running.map { ($0.subject.keys.start, $0.next) }.sorted { $0.next < $1.next }
     }
 
     // MARK: The client's side
@@ -272,10 +272,21 @@ struct WatchSession {
     /// The watches that are not running need another stream.
     private mutating func startOver(renewingToken: Bool) -> [Action] {
         guard canHandOver, stream?.created.isEmpty == false else { return reopen(renewingToken: renewingToken) }
+        return keepOnly(upTo: .max, renewingToken: renewingToken)
+    }
+
+    /// Hands over all watches but the running ones that would go on at `revision` or before.
+    mutating func keepOnly(upTo revision: Int64, renewingToken: Bool = false) -> [Action] {
+        var actions: [Action] = []
+        for id in stream?.created.values.sorted() ?? [] {
+            guard let entry = entries[id], entry.next > revision else { continue }
+            actions += cancel(entry)
+            entries[id]?.leaveStream()
+        }
         stream?.isStale = true
         stream?.asked = [:]
         stream?.queue.removeAll()
-        return handOver(renewingToken: renewingToken) + requests()
+        return actions + handOver(renewingToken: renewingToken) + requests()
     }
 
     private mutating func handOver(renewingToken: Bool) -> [Action] {

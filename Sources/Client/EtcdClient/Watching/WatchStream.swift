@@ -10,10 +10,6 @@ final class WatchStream: LastingStreamUser {
     private static let verificationTimeout = Duration.seconds(5)
     /// The timeout of the first read before a move; later ones get more.
     private static let quorumTimeout = Duration.seconds(2)
-    /// How long a stream gets to recover if the move would end a watch.
-    private static let recoveryTime = TimeAmount.seconds(4)
-    /// A watch that waits to be created has five seconds, and its member has used up the first.
-    private static let recoveryTimeBesideCreation = TimeAmount.seconds(2)
 
     private unowned let engine: Engine
     /// Holds this one, too, until it is closed.
@@ -108,23 +104,44 @@ final class WatchStream: LastingStreamUser {
 
     // MARK: The stream
 
-    /// A watch of a key that seldom changes falls behind the compactions. It lives on its stream, and can begin on no other.
+    /// A watch of a key that seldom changes falls behind the compactions, and can begin on no other stream. Such stranded watches
+    /// wait for their member to recover, while the others move.
     func prepareToMove(_ ready: @escaping () -> Void) {
-        awaitQuorum { [self] wouldEnd in
+        let positions = session.positions
+        askQuorum(about: positions.first) { [self] wouldEnd in
             guard wouldEnd else { return ready() }
-            let time = session.awaitsAnswer ? Self.recoveryTimeBesideCreation : Self.recoveryTime
-            recovery = engine.after(time - Link.minimumTimeout) { [self] in
-                // Once more, since a member may take a moment to notice that its leader is gone.
-                recovery = engine.after(Link.minimumTimeout) { [self] in awaitQuorum { _ in ready() } }
-                stream.probeAgain()
+            findLastStranded(in: positions[...]) { [self] revision in
+                let time = TimeAmount(engine.configuration.strandedWatchTimeout)
+                recovery = engine.after(time - Link.minimumTimeout) { [self] in
+                    // Once more, since a member may take a moment to notice that its leader is gone.
+                    recovery = engine.after(Link.minimumTimeout) { [self] in
+                        askQuorum(about: session.positions.first) { _ in ready() }
+                    }
+                    stream.probeAgain()
+                }
+                if hub.hasStream(besides: self) { perform(session.keepOnly(upTo: revision)) }
             }
+        }
+    }
+
+    /// By bisection. The first of `positions` is stranded.
+    private func findLastStranded(
+        in positions: ArraySlice<(key: Bytes, next: Int64)>, _ done: @escaping (Int64) -> Void
+    ) {
+        let first = positions[positions.startIndex].next
+        guard first != positions.last?.next else { return done(first) }
+        let middle = positions.startIndex + positions.count / 2
+        askQuorum(about: positions[middle]) { [self] in
+            findLastStranded(in: $0 ? positions[middle...] : positions[..<middle], done)
         }
     }
 
     /// Finds out whether a move would end a watch. Without a quorum no other member is better, whatever its link last heard, so
     /// the result waits for one. A rejected token counts as a response: members look for their leader first.
-    private func awaitQuorum(round: Int = 0, _ done: @escaping (_ wouldEnd: Bool) -> Void) {
-        guard let (key, next) = session.oldest else { return done(false) }
+    private func askQuorum(
+        about position: (key: Bytes, next: Int64)?, round: Int = 0, _ done: @escaping (_ wouldEnd: Bool) -> Void
+    ) {
+        guard let (key, next) = position else { return done(false) }
         var read = RangeRequest(key: key.array)
         read.revision = next
         let others = (fields ?? []).filter { $0.0 != leaderRequirement[0].0 }
@@ -135,7 +152,7 @@ final class WatchStream: LastingStreamUser {
             guard case .failure(let error) = result else { return done(false) }
             guard Etcd.isWorthRetrying(error) else { return done(!(EtcdError.futureRevision ~= error)) }
             let pause = Link.minimumTimeout * (1 << min(round, 2))
-            recovery = engine.after(pause) { [self] in awaitQuorum(round: round + 1, done) }
+            recovery = engine.after(pause) { [self] in askQuorum(about: position, round: round + 1, done) }
         }
         engine.flush()
     }
@@ -160,7 +177,7 @@ final class WatchStream: LastingStreamUser {
 
     func received(_ message: [UInt8]) {
         do {
-            perform(try session.received(message, canHandOver: hub.hasStream(besides: self)))
+            perform(try session.received(message, canHandOver: hub.progressed == nil && hub.hasStream(besides: self)))
         } catch {
             perform(session.refuse(EtcdError(.internal, "invalid watch response: \(error)")))
             stream.replace()

@@ -40,7 +40,7 @@ final class CachedReads: @unchecked Sendable {
     private func makeWatches() -> ForwardedWatches {
         var caller = Caller()
         caller.needsLeader = true
-        return ForwardedWatches(fields: caller.fields, over: forwarder) { [unowned self] _ in
+        return ForwardedWatches(fields: caller.fields, over: forwarder) { [unowned self] _, _ in
             update { $0.progressed() }
         } failed: { _ in
         } lost: { [unowned self] in

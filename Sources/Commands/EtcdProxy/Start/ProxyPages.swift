@@ -119,7 +119,7 @@ final class ProxyPages: @unchecked Sendable {
 
         func begin(over forwarder: Forwarder, within limit: TimeAmount) {
             let watches = ForwardedWatches(
-                fields: [], over: forwarder, progressed: { _ in },
+                fields: [], over: forwarder, progressed: { _, _ in },
                 failed: { [weak self] in if $0.refusesCaller { self?.end(nil) } })
             self.watches = watches
             eventLoop = forwarder.eventLoop

@@ -41,6 +41,7 @@ final class Upstream: @unchecked Sendable {
         background.yieldsLink = true
         following = try Etcd(background)
         calls = ConnectionPool(configuration)
+        configuration.strandedWatchTimeout = Etcd.Configuration.longStrandedWatchTimeout
         streams = ConnectionPool(configuration)
         monitor = ClusterMonitor(forwarder, configuration.endpoints, logger)
     }

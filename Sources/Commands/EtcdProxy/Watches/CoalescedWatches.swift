@@ -54,6 +54,7 @@ final class ClientWatch {
 
     /// Whether events reach it: it was added, and its client keeps up.
     var isFollowing: Bool { source != nil }
+    var sourceNumber: Int? { source?.number }
 }
 
 /// Receives the responses for a ``ClientWatch``.

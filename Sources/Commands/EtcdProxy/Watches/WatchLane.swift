@@ -22,13 +22,15 @@ final class WatchLane {
     private let metrics: ProxyMetrics
     private let joined = CoalescedWatches()
     private lazy var watches = ForwardedWatches(
-        fields: caller.fields, over: forwarder, progressed: { [weak self] in self?.progressed($0) },
+        fields: caller.fields, over: forwarder, progressed: { [weak self] in self?.progressed($0, $1) },
         failed: { [weak self] in self?.failed($0) })
     /// The upstream watches, by their numbers in ``joined``.
     private var sources: [Int: Source] = [:]
     private var streams: [ObjectIdentifier: WatchStream] = [:]
     /// The streams that requested progress, with the number of upstream attempts left for each.
     private var asksProgress: [ObjectIdentifier: Int] = [:]
+    /// What members have said since then, by the ids of upstream watches.
+    private var reached: [Int: Etcd.ResponseHeader] = [:]
     /// The streams with buffered responses.
     private var unflushed: [WatchStream] = []
     /// The number of upstream watches saved by coalescing.
@@ -64,6 +66,7 @@ final class WatchLane {
         }
         joined.close = { [unowned self] number in
             guard let id = sources.removeValue(forKey: number)?.id else { return }
+            reached[id] = nil
             guard sources.isEmpty else { return watches.remove(id) }
             let end: Scheduled<Void> = forwarder.eventLoop.assumeIsolated().scheduleTask(in: Self.lingering) {
                 [weak self] in self?.endLingerer()
@@ -144,6 +147,7 @@ final class WatchLane {
     func requestProgress(_ stream: WatchStream) {
         guard joined.sourceCount > 0 else { return stream.reportRevision() }
         let isFirst = asksProgress.isEmpty
+        if isFirst { reached = [:] }
         asksProgress[ObjectIdentifier(stream)] = Self.progressAttempts
         if isFirst { askProgress() }
     }
@@ -157,9 +161,16 @@ final class WatchLane {
         }
     }
 
-    private func progressed(_ header: Etcd.ResponseHeader) {
-        let header = EncodedHeader(header)
-        for id in asksProgress.keys where streams[id]?.reportProgress(header) ?? true { asksProgress[id] = nil }
+    /// After a member has stalled, watches may be on several streams, each of which speaks for its own.
+    private func progressed(_ header: Etcd.ResponseHeader, _ ids: [Int]) {
+        for id in ids { reached[id] = header }
+        for id in asksProgress.keys {
+            let numbers = streams[id]?.sourceNumbers ?? []
+            let headers = numbers.compactMap { sources[$0]?.id.flatMap { reached[$0] } }
+            guard headers.count == numbers.count else { continue }
+            let oldest = headers.min { $0.revision < $1.revision } ?? header
+            if streams[id]?.reportProgress(EncodedHeader(oldest)) ?? true { asksProgress[id] = nil }
+        }
     }
 
     // MARK: The cluster

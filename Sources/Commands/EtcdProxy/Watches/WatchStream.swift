@@ -274,6 +274,9 @@ final class WatchStream: StreamHandler, WatchClient {
         }
     }
 
+    /// The upstream watches that feed this stream.
+    var sourceNumbers: [Int] { watches.values.compactMap(\.sourceNumber) }
+
     /// All watches have seen everything up to the header's revision. Returns whether the notification was sent.
     func reportProgress(_ header: EncodedHeader) -> Bool {
         guard !isOver else { return true }

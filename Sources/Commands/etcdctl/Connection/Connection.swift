@@ -16,7 +16,7 @@ struct Connection: Sendable {
     private var isConcurrent = false
 
     /// Reads the flags. The connection is made when it is first used.
-    init(_ invocation: Invocation) async throws {
+    init(_ invocation: Invocation, isForWatches: Bool = false) async throws {
         // As in etcd's etcdctl, variables set the flags that a command inherits.
         let inherited = invocation.path.dropLast().flatMap(\.sharedFlags)
         let invocation = try invocation.reading(inherited, from: GlobalFlags.variable)
@@ -25,6 +25,7 @@ struct Connection: Sendable {
         if invocation[GlobalFlags.debug] { Self.reportFlags(invocation) }
         var configuration = Etcd.Configuration(endpoints: endpoints)
         configuration.setTimeouts(invocation)
+        if isForWatches { configuration.strandedWatchTimeout = Etcd.Configuration.longStrandedWatchTimeout }
         configuration.tls = try invocation.tls()
         let output = try Output(invocation)
         (configuration.credentials, configuration.token) = try invocation.identity()

@@ -35,9 +35,11 @@ enum Watch {
                 .badArguments, "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\"\(end)\"")
         }
         let given = key.map { [$0] + (end.map { [$0] } ?? []) }
-        if invocation[interactive] { return try await readWatches(try await Connection(invocation), given) }
+        if invocation[interactive] {
+            return try await readWatches(try await Connection(invocation, isForWatches: true), given)
+        }
         let request = try Request(invocation.words, given: given)
-        let connection = try await Connection(invocation)
+        let connection = try await Connection(invocation, isForWatches: true)
         try await connection.waitForMember()
         let watcher = Watcher(connection: connection, request: request)
         try await watcher.run()
