@@ -49,15 +49,19 @@ final class RenewalLane: ForwardedExchangeUser {
 
     var needsStream: Bool { !renewals.isEmpty }
 
+    func superseded(_ stream: ObjectIdentifier) { renewals.superseded(stream) }
+    func forget(_ stream: ObjectIdentifier) { renewals.forget(stream) }
+
     func opened() {
+        renewals.opened()
         for lease in renewals.underWay { ask(lease) }
         stream.flush()
     }
 
-    func received(_ message: [UInt8]) {
+    func received(_ message: [UInt8], late former: ObjectIdentifier?) {
         leaderless = 0
         guard let lease = try? Self.lease(in: message) else { return }
-        let (clients, asksAgain) = renewals.answered(lease)
+        let (clients, asksAgain) = renewals.answered(lease, late: former)
         for client in clients { client.answer(message) }
         guard asksAgain else { return }
         ask(lease)

@@ -163,6 +163,7 @@ final class WatchLane {
 
     /// After a member has stalled, watches may be on several streams, each of which speaks for its own.
     private func progressed(_ header: Etcd.ResponseHeader, _ ids: [Int]) {
+        upstream.note(revision: header.revision)
         for id in ids { reached[id] = header }
         for id in asksProgress.keys {
             let numbers = streams[id]?.sourceNumbers ?? []
