@@ -62,6 +62,7 @@ final class ProxyServer: Sendable {
         configuration.maximumConcurrentStreams = settings.maximumStreams ?? Server.Configuration.unlimitedStreams
         configuration.keepaliveInterval = TimeAmount(clamping: settings.keepalive.interval)
         configuration.keepaliveTimeout = TimeAmount(clamping: settings.keepalive.timeout)
+        configuration.measuresLinks = true
         configuration.minimumPingInterval = TimeAmount(clamping: settings.keepalive.minimum)
         server = Server(
             group: group, configuration: configuration,

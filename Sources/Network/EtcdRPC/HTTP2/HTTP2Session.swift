@@ -270,6 +270,14 @@ final class HTTP2Session: @unchecked Sendable {
         if let raw { nghttp2_session_consume_connection(raw, count) }
     }
 
+    /// Sends that update before nghttp2 would, which waits for half of the window.
+    func openConnectionWindow(ifUsed least: Int) {
+        guard let raw, case let used = nghttp2_session_get_effective_recv_data_length(raw), used >= least else {
+            return
+        }
+        nghttp2_submit_window_update(raw, Self.noFlags, 0, used)
+    }
+
     /// Changes the size of the connection's window. A smaller one takes effect as the peer uses up what it has.
     func setConnectionWindow(_ size: Int) {
         if let raw { nghttp2_session_set_local_window_size(raw, Self.noFlags, 0, Int32(min(size, Self.largestWindow))) }

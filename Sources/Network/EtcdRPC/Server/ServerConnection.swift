@@ -39,14 +39,11 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     var grantedBytes = 0 {
         didSet {
             sending.isHolding = grantedBytes > 0
-            let usual = max(1, Int(server.configuration.connectionWindow))
-            let factor = min(1 + grantedBytes / usual, Self.maximumWindowFactor)
-            guard factor != windowFactor else { return }
-            windowFactor = factor
-            sessionIfOpen?.setConnectionWindow(factor * usual)
+            resizeWindow()
         }
     }
-    private var windowFactor = 1
+    private var link: LinkWindow
+    private var connectionWindow: Int
     /// The window with which streams begin.
     private(set) var streamWindow: Int
     private var deadlineTimer: Scheduled<Void>?
@@ -60,7 +57,8 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private static let oversizedHeads = 16
     /// A client that resets a stream later than this has waited for its response.
     private static let hastyReset = TimeAmount.milliseconds(100)
-    /// Distinguishes this ping from others.
+    /// They distinguish these pings from others.
+    private static let linkPayload: UInt64 = 0x7769_6E64_6F77
     private static let drainPayload: UInt64 = 0x6661_7265_7765_6C6C
 
     init(server: Server, endpoint: Server.Endpoint, loop: EventLoopContext, peer: Server.Peer) {
@@ -85,9 +83,14 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
             minimumInterval: configuration.minimumPingInterval,
             permitsWithoutStream: configuration.permitsPingWithoutStream)
         resets = TokenBucket(capacity: configuration.resetBurst, perSecond: configuration.resetsPerSecond)
+        let firstWindow = countsPings ? LinkWindow.initialSize : LinkWindow.initialSizeBesideHTTPS
+        link = LinkWindow(size: configuration.measuresLinks ? firstWindow : .max)
+        connectionWindow = min(link.size, Int(configuration.connectionWindow))
+        var settings = configuration.sessionSettings
+        settings.connectionWindow = Int32(connectionWindow)
         super.init(loop: loop, keepalive: configuration.keepalive) { connection in
             HTTP2Session(
-                server: true, settings: configuration.sessionSettings, lowWaterMark: configuration.lowWaterMark,
+                server: true, settings: settings, lowWaterMark: configuration.lowWaterMark,
                 delegate: connection)
         }
     }
@@ -178,6 +181,18 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     }
 
     // MARK: Bounds
+
+    override func received(bytes: Int, _ session: HTTP2Session) {
+        if link.received(bytes, now: lastRead) { session.submitPing(Self.linkPayload) }
+        // A client may give each update to one stream in turn, so they are as small as those of grpc-go.
+        if connectionWindow == link.size { session.openConnectionWindow(ifUsed: link.size / 4) }
+    }
+
+    private func resizeWindow() {
+        let usual = max(1, Int(server.configuration.connectionWindow))
+        let size = min(link.size, usual * min(1 + grantedBytes / usual, Self.maximumWindowFactor))
+        if size != exchange(&connectionWindow, with: size) { sessionIfOpen?.setConnectionWindow(size) }
+    }
 
     /// Adds `count` bytes to the connection's backlog, or takes them off. Returns false if there is no room for them.
     @discardableResult
@@ -285,6 +300,10 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     override func receivedPingAcknowledgement(_ payload: UInt64) {
         super.receivedPingAcknowledgement(payload)
+        if payload == Self.linkPayload {
+            link.acknowledged(now: lastRead)
+            resizeWindow()
+        }
         guard payload == Self.drainPayload, isDraining, !hasSentFinalGoAway, let session = sessionIfOpen else { return }
         hasSentFinalGoAway = true
         session.submitGoAway(code: NGHTTP2_NO_ERROR.rawValue)

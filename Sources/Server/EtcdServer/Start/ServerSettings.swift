@@ -38,6 +38,7 @@ extension Server.Configuration {
         // etcd's default means no limit, and so does zero.
         let streams = grpc.maximumConcurrentStreams
         maximumConcurrentStreams = streams != .max && streams != 0 ? streams : Self.unlimitedStreams
+        measuresLinks = true
         minimumPingInterval =
             grpc.keepaliveMinimumMilliseconds > 0
             ? .milliseconds(grpc.keepaliveMinimumMilliseconds) : Self.standardPingInterval

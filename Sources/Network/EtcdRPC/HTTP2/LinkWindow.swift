@@ -1,0 +1,46 @@
+import NIOCore
+
+/// How many bytes a client's link is worth having on their way. More would only queue in the client's socket, ahead of its renewals
+/// and small calls. It does no I/O.
+///
+/// A ping measures what arrives in a round trip. The window doubles for as long as that pays, and never shrinks, as in grpc-go.
+struct LinkWindow {
+    /// HTTP/2's own initial window, with which grpc-go begins.
+    static let initialSize = 65_535
+    /// One doubling below the fixed window of Go's HTTP server, which has etcd's TLS ports.
+    static let initialSizeBesideHTTPS = 512 << 10
+    /// A queue that short holds up nobody.
+    private static let harmlessDelay = TimeAmount.milliseconds(20)
+    /// Rates that differ by less are those of a full link.
+    private static let significantFactor = 1.4
+
+    private(set) var size: Int
+    /// Since the read that began the measurement, or else since the last one ended.
+    private var bytes = 0
+    private var pingedAt: NIODeadline?
+    /// In bytes per nanosecond, when the window last grew.
+    private var rate = 0.0
+
+    init(size: Int) { self.size = size }
+
+    /// Returns whether to send the ping now.
+    mutating func received(_ count: Int, now: NIODeadline) -> Bool {
+        bytes += count
+        guard pingedAt == nil, bytes >= size / 4 else { return false }
+        (bytes, pingedAt) = (count, now)
+        return true
+    }
+
+    mutating func acknowledged(now: NIODeadline) {
+        guard let delay = pingedAt.take().map({ now - $0 }) else { return }
+        let bytes = exchange(&bytes, with: 0)
+        // A quarter may have come before the ping, and another may await its update.
+        guard bytes >= size / 3 else { return }
+        let latest = Double(bytes) / Double(max(1, delay.nanoseconds))
+        // A lower rate may mean that the way has become longer.
+        guard delay < Self.harmlessDelay || max(latest, rate) > Self.significantFactor * min(latest, rate) else {
+            return
+        }
+        (size, rate) = (min(2 * size, Int(Int32.max)), latest)
+    }
+}
