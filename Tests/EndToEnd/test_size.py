@@ -422,12 +422,12 @@ def test_a_follower_is_sent_no_more_than_it_surely_has_room_for(cluster_with, mi
     absent.put("after")
 
 
-@pytest.mark.parametrize(("kind", "quota", "gets_snapshot"), [(OURS, 100, False), (OURS, 22, True), (GO, 100, True)])
+@pytest.mark.parametrize(("kind", "quota", "gets_snapshot"), [(OURS, 100, False), (OURS, 12, True), (GO, 100, True)])
 def test_a_backlog_across_a_compaction_goes_to_a_follower_that_reports_room(cluster_with, kind, quota, gets_snapshot):
     cluster = cluster_with(OURS, OURS, kind, snapshot_count=10, unsafe_no_fsync=True)
     leader, _, absent = cluster.members
     cluster.move_leader(leader)
-    write(leader, range(3_000))
+    write(leader, range(1_000))
     cluster.wait_applied(cluster.revision())
     absent.stop()
     for _ in range(8):

@@ -5,11 +5,11 @@ import Testing
 @Suite struct BacklogLimitTests {
     /// Each entry has 100 bytes, and leaves a file of the next of `sizes`.
     @Test(arguments: [
-        (sizes: [200, 400, 600, 800, 1_000], quota: 0, lastTooOld: UInt64(0)),
-        // More for the follower's disk than a snapshot.
-        ([700, 700, 700, 700, 700], 0, 2),
+        (sizes: [100, 200, 300, 400, 500], quota: 0, lastTooOld: UInt64(0)),
+        // More bytes than a snapshot.
+        ([350, 350, 350, 350, 350], 0, 2),
         // More than fit under the quota.
-        ([800, 800, 800, 800], 1_400, 1),
+        ([400, 400, 400, 400], 1_000, 1),
         // Who left before the defragmentation has less room.
         ([700, 700, 400, 400], 1_000, 3),
         ([900], 1_000, 1),
@@ -21,6 +21,15 @@ import Testing
             limit.note(index: index, fileSize: size, quota: quota)
         }
         #expect(limit.lastTooOld == lastTooOld)
+    }
+
+    @Test func aLargeBacklogMustNotCostTheFollowersDiskMoreThanASnapshot() {
+        var limit = BacklogLimit()
+        for index in UInt64(1)...9 {
+            limit.applied(index, bytes: 100 << 20, isCompacting: false)
+            limit.note(index: index, fileSize: 1_000 << 20, quota: 0)
+        }
+        #expect(limit.lastTooOld == 4)
     }
 
     /// Of five entries with 100 bytes each, the second is a compaction.

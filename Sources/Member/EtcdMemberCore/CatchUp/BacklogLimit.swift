@@ -11,6 +11,8 @@ struct BacklogLimit {
 
     /// A stretch ends at this part of the file, which bounds both their number and the error of the limit.
     private static let stretchesPerFile = 128
+    /// What a snapshot costs besides its bytes, in its syncs, its check and the new index.
+    private static let snapshotCost = 16 << 20
 
     private var closed: [Stretch] = []
     private var open = Stretch()
@@ -39,7 +41,10 @@ struct BacklogLimit {
         (open.last, open.fileSize) = (index, max(open.fileSize, fileSize))
         var (bytes, peak) = (open.bytes, open.fileSize)
         // A follower writes entries twice, to its WAL and to `db`, and a snapshot once.
-        var fits: Bool { 2 * bytes <= fileSize && (quota <= 0 || peak + Self.growth(by: bytes) <= quota) }
+        var fits: Bool {
+            bytes <= min(fileSize, (fileSize + Self.snapshotCost) / 2)
+                && (quota <= 0 || peak + Self.growth(by: bytes) <= quota)
+        }
         if !fits || open.bytes > fileSize / Self.stretchesPerFile {
             closed.append(exchange(&open, with: Stretch(fileSize: fileSize)))
             bytes = 0
