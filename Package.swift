@@ -289,16 +289,18 @@ let networkTargets = group(
             "EtcdBucket",
             ["EtcdFileText", "EtcdGoText", "EtcdHTTPClient", "EtcdInvariants", "EtcdObjectStore", "EtcdTLS", crypto]
                 + nio),
+        library("EtcdFlowControl", [.product(name: "NIOCore", package: "swift-nio")]),
         library(
             "EtcdRPC",
             [
-                "CEtcdNGHTTP2", "CEtcdZlib", "EtcdBudget", "EtcdGoText", "EtcdInvariants", "EtcdSockets", "EtcdTLS",
+                "CEtcdNGHTTP2", "CEtcdZlib", "EtcdBudget", "EtcdFlowControl", "EtcdGoText", "EtcdInvariants",
+                "EtcdSockets", "EtcdTLS",
                 "EtcdWireFormat",
             ] + nio),
         library(
             "EtcdRPCClient",
             [
-                "EtcdMessages", "EtcdWireFormat", .product(name: "NIOCore", package: "swift-nio"),
+                "EtcdFlowControl", "EtcdMessages", "EtcdWireFormat", .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHPACK", package: "swift-nio-http2"),
             ]),
     ],
@@ -314,7 +316,9 @@ let networkTargets = group(
             ] + nio),
         tests("BucketTests", ["EtcdBucket", "EtcdObjectStore", "TestSupport"] + nio),
         tests("SocketsTests", ["EtcdSockets"] + nio),
-        tests("GRPCTests", ["CEtcdNGHTTP2", "EtcdRPC", "EtcdWireFormat", "TestSupport", nioEmbedded] + nio),
+        tests(
+            "GRPCTests",
+            ["EtcdFlowControl", "CEtcdNGHTTP2", "EtcdRPC", "EtcdWireFormat", "TestSupport", nioEmbedded] + nio),
         tests(
             "EtcdRPCClientTests",
             [

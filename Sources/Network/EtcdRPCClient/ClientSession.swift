@@ -1,3 +1,4 @@
+import EtcdFlowControl
 import EtcdMessages
 import EtcdWireFormat
 import NIOCore
@@ -11,7 +12,7 @@ package final class ClientSession {
     package enum Limit {
         /// The flow-control window of a call: what a link of 1 Gbit/s has in flight in 30 ms.
         static let callWindow = 4 << 20
-        /// The flow-control window of the connection.
+        /// The widest flow-control window of the connection.
         static let connectionWindow = 64 << 20
         /// The largest frame in both directions. Larger ones than HTTP/2's default would let one call keep the others waiting.
         static let frame = 16_384
@@ -22,6 +23,15 @@ package final class ClientSession {
         static let message = Int(Int32.max)
         /// The limit of concurrent calls until the server announces its own, as the RFC recommends.
         static let firstCalls = 100
+    }
+
+    /// What the server may have on its way over the connection.
+    package enum Window {
+        case widest
+        /// What the link is measured to need. The owner keeps ``now`` up to date.
+        case measured
+        /// HTTP/2's initial window.
+        case initial
     }
 
     /// The bytes that begin every connection (RFC 9113, section 3.4).
@@ -43,8 +53,12 @@ package final class ClientSession {
     /// The send window of the connection, and the initial one of a new stream.
     var window = 65_535
     var firstWindow = 65_535
-    /// What the server may have on its way over the connection.
-    let receiveWindow: Int
+    /// The calls that wait for the connection's send window, whose turn it is first.
+    var senders = CircularBuffer<RemoteCall>()
+    var receiveWindow: Int
+    var link: LinkWindow?
+    /// When the bytes for ``receive(_:)`` arrived.
+    package var now = NIODeadline.distantPast
     /// Consumed bytes not yet reported in a WINDOW_UPDATE.
     var taken = 0
     /// A header block that continues in the next frame, and the stream and flags it began with.
@@ -67,8 +81,9 @@ package final class ClientSession {
     package private(set) var isOver = false
 
     /// Starts a connection to `authority`, the host and port as users write them.
-    package init(scheme: String, authority: String, userAgent: String, keepsInitialWindow: Bool = false) {
-        receiveWindow = keepsInitialWindow ? 65_535 : Limit.connectionWindow
+    package init(scheme: String, authority: String, userAgent: String, window kind: Window = .widest) {
+        receiveWindow = kind == .widest ? Limit.connectionWindow : LinkWindow.initialSize
+        if kind == .measured { link = LinkWindow(size: receiveWindow) }
         heads = RequestHeads(scheme: scheme, authority: authority, userAgent: userAgent)
         output.writeString(Self.preface)
         let settings: [(UInt16, UInt32)] = [
@@ -77,7 +92,7 @@ package final class ClientSession {
         ]
         writeHead(.settings, length: settings.count * 6)
         for (name, value) in settings { output.writeMultipleIntegers(name, value) }
-        if !keepsInitialWindow { writeWindowUpdate(stream: 0, receiveWindow - 65_535) }
+        if kind == .widest { writeWindowUpdate(stream: 0, receiveWindow - 65_535) }
     }
 
     /// The number of open and queued calls.
@@ -162,9 +177,24 @@ package final class ClientSession {
 
     /// Sends as much queued data as the windows allow.
     func send(_ call: RemoteCall) {
-        while call.waitingBytes > 0 {
+        enqueue(call)
+        sendWaiting()
+    }
+
+    func enqueue(_ call: RemoteCall) {
+        guard call.waitingBytes > 0, !call.awaitsTurn else { return }
+        call.awaitsTurn = true
+        // While the window stays shut, calls that have ended would gather.
+        if senders.count > 2 * calls.count { senders.removeAll { !$0.isOpen } }
+        senders.append(call)
+    }
+
+    /// Calls take turns, a frame each, so that a small request does not wait for large ones.
+    func sendWaiting() {
+        while window > 0, let call = senders.popFirst() {
+            call.awaitsTurn = false
             let length = min(call.waitingBytes, window, call.window, Limit.frame)
-            guard length > 0 else { return }
+            guard call.isOpen, length > 0 else { continue }
             let isLast = call.isHalfClosed && length == call.waitingBytes
             window -= length
             call.window -= length
@@ -172,9 +202,8 @@ package final class ClientSession {
             output.writeBytes(call.waiting[call.waitingFrom..<call.waitingFrom + length])
             call.waitingFrom += length
             call.hasEnded = isLast
+            if call.waitingBytes > 0 { enqueue(call) } else { (call.waiting, call.waitingFrom) = ([], 0) }
         }
-        call.waiting = []
-        call.waitingFrom = 0
     }
 
     /// Cancels `call`, on the server too. Its observer gets no more callbacks.
@@ -208,9 +237,9 @@ package final class ClientSession {
     }
 
     /// Sends a ping.
-    package func ping() {
+    package func ping(_ payload: UInt64 = 0) {
         writeHead(.ping, length: 8)
-        output.writeInteger(0 as UInt64)
+        output.writeInteger(payload)
     }
 
     /// The connection is gone: calls in flight fail with `error`. The server may have started any of them, even if it
@@ -220,6 +249,7 @@ package final class ClientSession {
         refuse(error)
         let ended = calls.values.sorted { $0.stream < $1.stream }
         calls = [:]
+        senders.removeAll()
         for call in ended { call.stream = 0 }
         for call in ended { finish(call, .failed(error), .broken) }
     }

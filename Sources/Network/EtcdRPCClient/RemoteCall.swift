@@ -52,6 +52,8 @@ package final class RemoteCall {
     var stream: Int32 = 0
     /// The stream's send window.
     var window = 0
+    /// Whether it is among its session's senders.
+    var awaitsTurn = false
     /// Framed requests that the server's windows hold back, from `waitingFrom` on.
     var waiting: [UInt8] = []
     var waitingFrom = 0

@@ -1,3 +1,4 @@
+import EtcdFlowControl
 import EtcdMessages
 import EtcdWireFormat
 import NIOCore
@@ -21,7 +22,9 @@ extension ClientSession {
     /// 6.1
     func receivedData(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
         taken += payload.count
-        if taken >= receiveWindow / 2 {
+        // Servers allow a ping after each piece of data.
+        if link?.received(payload.count, now: now) == true { ping(LinkWindow.pingPayload) }
+        if taken >= receiveWindow / 4 {
             writeWindowUpdate(stream: 0, taken)
             taken = 0
         }
@@ -73,10 +76,13 @@ extension ClientSession {
 
     private func note(taken count: Int, on call: RemoteCall) {
         call.taken += count
-        guard call.taken >= Limit.callWindow / 2, call.isOpen else { return }
-        writeWindowUpdate(stream: call.stream, call.taken)
-        call.credit += call.taken
-        call.taken = 0
+        // A long message is gathered whole anyway, so it need not come one window in each round trip.
+        let length = min(call.reader.announcedLength ?? 0, Limit.message / 2)
+        let ahead = call.taken >= 0 && length > Limit.callWindow / 2 && !call.isPaused ? length : 0
+        guard call.taken + ahead >= Limit.callWindow / 2, call.isOpen else { return }
+        writeWindowUpdate(stream: call.stream, call.taken + ahead)
+        call.credit += call.taken + ahead
+        call.taken = -ahead
     }
 
     /// Fails a call whose messages are malformed.

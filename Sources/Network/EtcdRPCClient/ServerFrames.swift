@@ -1,3 +1,4 @@
+import EtcdFlowControl
 import EtcdMessages
 import NIOCore
 
@@ -132,6 +133,7 @@ extension ClientSession {
         case 4:
             for call in calls.values { call.window += value - firstWindow }
             firstWindow = value
+            for call in calls.values.sorted(by: { $0.stream < $1.stream }) { enqueue(call) }
             if value > Int32.max || calls.values.contains(where: { $0.window > Int32.max }) {
                 fail(.flowControlError, "a window of \(value) bytes")
             }
@@ -144,10 +146,19 @@ extension ClientSession {
     /// 6.7
     private func receivedPing(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
         guard payload.count == 8 else { return fail(.frameSizeError, "a ping of \(payload.count) bytes") }
-        guard !head.has(FrameFlag.acknowledgement) else { return }
+        guard !head.has(FrameFlag.acknowledgement) else {
+            if payload.bigEndian(at: 0, as: UInt64.self) == LinkWindow.pingPayload { widenWindow() }
+            return
+        }
         acknowledgements += 1
         writeHead(.ping, flags: FrameFlag.acknowledgement, length: 8)
         output.writeBytes(payload)
+    }
+
+    private func widenWindow() {
+        link?.acknowledged(now: now)
+        let size = min(link?.size ?? 0, Limit.connectionWindow)
+        if size > receiveWindow { writeWindowUpdate(stream: 0, size - exchange(&receiveWindow, with: size)) }
     }
 
     /// 6.8
@@ -187,12 +198,6 @@ extension ClientSession {
             }
             send(call)
         }
-    }
-
-    /// The connection's window or the settings allow more: the oldest calls go first.
-    private func sendWaiting() {
-        guard calls.values.contains(where: { $0.waitingBytes > 0 }) else { return }
-        for call in calls.values.filter({ $0.waitingBytes > 0 }).sorted(by: { $0.stream < $1.stream }) { send(call) }
     }
 
     /// 5.4.1: the server breaks HTTP/2's rules, and the connection ends.

@@ -104,6 +104,28 @@ import Testing
         #expect(first.outcome == nil && second.outcome == nil)
     }
 
+    @Test func callsTakeTurnsAtTheConnectionsWindow() {
+        var server = Frames()
+        server.add(.settings, [0, 4, 1, 0, 0, 0])
+        session.receive(server.take())
+        for size in [1 << 20, 1 << 20, 2] { _ = call([UInt8](repeating: 0, count: size)) }
+        _ = sent()
+        server.add(.windowUpdate, [0, 0, 0xC0, 7])
+        session.receive(server.take())
+        #expect(sent() == ["data 1 16384", "data 3 16384", "data 5 7 end", "data 1 16384"])
+    }
+
+    @Test func aLongResponseGetsItsWindowAtOnce() throws {
+        let (call, _) = call()
+        var server = Frames()
+        server.add(.settings)
+        try server.addHead([(":status", "200"), ("content-type", "application/grpc")], stream: 1)
+        server.add(.data, stream: 1, [0, 4, 0, 0, 0, 9])
+        server.add(.data, stream: 1, [9])
+        session.receive(server.take())
+        #expect(sent().count { $0 == "windowUpdate 1 4" } == 1 && call.credit > 64 << 20)
+    }
+
     @Test func callsBeyondTheServersLimitWait() throws {
         var server = Frames()
         server.add(.settings, [0, 3, 0, 0, 0, 1])

@@ -1,7 +1,6 @@
+import EtcdFlowControl
 import NIOCore
 import Testing
-
-@testable import EtcdRPC
 
 @Suite struct LinkWindowTests {
     /// A client sends all that it may, in bytes per millisecond, over round trips of these milliseconds.

@@ -136,6 +136,7 @@ final class Connection: CallConnection, WireUser {
         isReading = true
         lastHeard = surroundings.now
         let (wasReady, before) = (session.isReady, progress)
+        session.now = lastHeard
         session.receive(bytes)
         if !wasReady, isUsable { tell?(self, .ready) }
         if isUnhealthy, progress > before { tell?(self, .heard) }

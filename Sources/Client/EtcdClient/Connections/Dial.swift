@@ -68,7 +68,7 @@ final class Dial {
         }
         let session = ClientSession(
             scheme: configuration.isSecure(endpoint) ? "https" : "http", authority: endpoint.authority,
-            userAgent: "swift-etcd-client", keepsInitialWindow: configuration.yieldsLink)
+            userAgent: "swift-etcd-client", window: configuration.yieldsLink ? .initial : .measured)
         let connection = Connection(
             over: route, session: session, keepalive: keepalive, surroundings: surroundings, tell: heard)
         // Waiting for the server's SETTINGS would cost a round trip more than etcd's client takes.

@@ -65,8 +65,10 @@ public final class Server: Sendable {
         /// The flow-control window of a connection, in bytes. It opens as bytes arrive, so streams that wait do not use
         /// it up. It grows for messages whose memory is granted.
         public var connectionWindow: Int32 = 4 * 1024 * 1024
-        /// Whether that window is no larger than its link is measured to need (``LinkWindow``).
+        /// Whether that window is no larger than its link is measured to need.
         package var measuresLinks = false
+        /// Whether it begins wider on a TLS port that also serves HTTP, as in etcd's members but not in its proxy.
+        package var startsWideBesideHTTPS = false
         /// How long a connection may be silent before it gets a keepalive ping (etcd: `grpc-keepalive-interval`).
         public var keepaliveInterval = TimeAmount.hours(2)
         /// The timeout of a keepalive ping (etcd: `grpc-keepalive-timeout`).

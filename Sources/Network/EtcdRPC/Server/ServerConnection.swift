@@ -1,4 +1,5 @@
 import CEtcdNGHTTP2
+import EtcdFlowControl
 import EtcdWireFormat
 import NIOCore
 
@@ -57,8 +58,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private static let oversizedHeads = 16
     /// A client that resets a stream later than this has waited for its response.
     private static let hastyReset = TimeAmount.milliseconds(100)
-    /// They distinguish these pings from others.
-    private static let linkPayload: UInt64 = 0x7769_6E64_6F77
+    /// Distinguishes this ping from others.
     private static let drainPayload: UInt64 = 0x6661_7265_7765_6C6C
 
     init(server: Server, endpoint: Server.Endpoint, loop: EventLoopContext, peer: Server.Peer) {
@@ -83,7 +83,9 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
             minimumInterval: configuration.minimumPingInterval,
             permitsWithoutStream: configuration.permitsPingWithoutStream)
         resets = TokenBucket(capacity: configuration.resetBurst, perSecond: configuration.resetsPerSecond)
-        let firstWindow = countsPings ? LinkWindow.initialSize : LinkWindow.initialSizeBesideHTTPS
+        let firstWindow =
+            countsPings || !configuration.startsWideBesideHTTPS
+            ? LinkWindow.initialSize : LinkWindow.initialSizeBesideHTTPS
         link = LinkWindow(size: configuration.measuresLinks ? firstWindow : .max)
         connectionWindow = min(link.size, Int(configuration.connectionWindow))
         var settings = configuration.sessionSettings
@@ -183,7 +185,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     // MARK: Bounds
 
     override func received(bytes: Int, _ session: HTTP2Session) {
-        if link.received(bytes, now: lastRead) { session.submitPing(Self.linkPayload) }
+        if link.received(bytes, now: lastRead) { session.submitPing(LinkWindow.pingPayload) }
         // A client may give each update to one stream in turn, so they are as small as those of grpc-go.
         if connectionWindow == link.size { session.openConnectionWindow(ifUsed: link.size / 4) }
     }
@@ -300,7 +302,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     override func receivedPingAcknowledgement(_ payload: UInt64) {
         super.receivedPingAcknowledgement(payload)
-        if payload == Self.linkPayload {
+        if payload == LinkWindow.pingPayload {
             link.acknowledged(now: lastRead)
             resizeWindow()
         }

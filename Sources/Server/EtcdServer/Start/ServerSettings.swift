@@ -39,6 +39,7 @@ extension Server.Configuration {
         let streams = grpc.maximumConcurrentStreams
         maximumConcurrentStreams = streams != .max && streams != 0 ? streams : Self.unlimitedStreams
         measuresLinks = true
+        startsWideBesideHTTPS = true
         minimumPingInterval =
             grpc.keepaliveMinimumMilliseconds > 0
             ? .milliseconds(grpc.keepaliveMinimumMilliseconds) : Self.standardPingInterval
