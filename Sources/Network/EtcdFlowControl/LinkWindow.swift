@@ -13,14 +13,14 @@ package struct LinkWindow {
     package static let pingPayload: UInt64 = 0x7769_6E64_6F77
     /// A queue that short holds up nobody.
     private static let harmlessDelay = TimeAmount.milliseconds(20)
-    /// Rates that differ by less are those of a full link.
+    /// A rate that has risen by less is that of a full link.
     private static let significantFactor = 1.4
 
     package private(set) var size: Int
     /// Since the read that began the measurement, or else since the last one ended.
     private var bytes = 0
     private var pingedAt: NIODeadline?
-    /// In bytes per nanosecond, when the window last grew.
+    /// In bytes per nanosecond, when the window last grew despite a delay.
     private var rate = 0.0
 
     package init(size: Int) { self.size = size }
@@ -38,11 +38,11 @@ package struct LinkWindow {
         let bytes = exchange(&bytes, with: 0)
         // A quarter may have come before the ping, and another may await its update.
         guard bytes >= size / 3 else { return }
-        let latest = Double(bytes) / Double(max(1, delay.nanoseconds))
-        // A lower rate may mean that the way has become longer.
-        guard delay < Self.harmlessDelay || max(latest, rate) > Self.significantFactor * min(latest, rate) else {
-            return
+        if delay >= Self.harmlessDelay {
+            let latest = Double(bytes) / Double(delay.nanoseconds)
+            guard latest > Self.significantFactor * rate else { return }
+            rate = latest
         }
-        (size, rate) = (min(2 * size, Int(Int32.max)), latest)
+        size = min(2 * size, Int(Int32.max))
     }
 }

@@ -3,20 +3,18 @@ import NIOCore
 import Testing
 
 @Suite struct LinkWindowTests {
-    /// A client sends all that it may, in bytes per millisecond, over round trips of these milliseconds.
-    @Test(arguments: [100, 1_000, 100_000], [[1], [60], [600], [1, 600]])
-    func theWindowFillsTheLinkAndQueuesLittle(rate: Int, roundTrips: [Int]) {
+    /// A client sends all that it may, at these bytes per millisecond in turn, over a round trip of so many milliseconds.
+    @Test(arguments: [[100], [1_000], [100_000], [1_000, 500]], [1, 60, 600])
+    func theWindowFillsTheLinkAndQueuesLittle(rates: [Int], roundTrip: Int) {
         var (window, now) = (LinkWindow(size: LinkWindow.initialSize), NIODeadline.uptimeNanoseconds(0))
-        for roundTrip in roundTrips {
-            for _ in 0..<30 {
-                let pings = window.received(window.size, now: now)
-                #expect(pings)
-                now = now + .milliseconds(Int64(max(roundTrip, window.size / rate)))
-                window.acknowledged(now: now)
-            }
-            #expect(window.size >= rate * roundTrip)
-            #expect(window.size <= max(2 * LinkWindow.initialSize, 4 * rate * max(roundTrip, 20)))
+        for round in 0..<30 {
+            let pings = window.received(window.size, now: now)
+            #expect(pings)
+            now = now + .milliseconds(Int64(max(roundTrip, window.size / rates[round % rates.count])))
+            window.acknowledged(now: now)
         }
+        #expect(window.size >= rates[0] * roundTrip)
+        #expect(window.size <= max(2 * LinkWindow.initialSize, 4 * rates[0] * max(roundTrip, 20)))
     }
 
     @Test func smallCallsAreSeldomPingedAndWidenNothing() {
