@@ -24,10 +24,7 @@ extension ClientSession {
         taken += payload.count
         // Servers allow a ping after each piece of data.
         if link?.received(payload.count, now: now) == true { ping(LinkWindow.pingPayload) }
-        if taken >= receiveWindow / 4 {
-            writeWindowUpdate(stream: 0, taken)
-            taken = 0
-        }
+        openWindow()
         guard let content = content(head, payload) else { return }
         guard let call = calls[head.stream] else { return backlogBytes += payload.count }
         guard call.head != nil else { return fail(call, .protocolError, "data before the headers") }

@@ -155,8 +155,16 @@ extension ClientSession {
         output.writeBytes(payload)
     }
 
+    func openWindow() {
+        let increment = LinkWindow.update(used: taken, of: receiveWindow)
+        guard increment > 0, link?.holdsUpdates != true else { return }
+        writeWindowUpdate(stream: 0, increment)
+        taken -= increment
+    }
+
     private func widenWindow() {
-        link?.acknowledged(now: now)
+        if link?.acknowledged(now: now) == true { ping(LinkWindow.pingPayload) }
+        openWindow()
         let size = min(link?.size ?? 0, Limit.connectionWindow)
         if size > receiveWindow { writeWindowUpdate(stream: 0, size - exchange(&receiveWindow, with: size)) }
     }

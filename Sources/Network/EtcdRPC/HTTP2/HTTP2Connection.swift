@@ -52,7 +52,7 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
     // MARK: Hooks for subclasses
 
     func openedStream(_ id: Int32) -> HTTP2Stream { HTTP2Stream() }
-    func received(bytes: Int, _ session: HTTP2Session) {}
+    func receivedData(_ count: Int, _ session: HTTP2Session) { session.openConnectionWindow() }
     func receivedPing() {}
     func receivedReset(of stream: HTTP2Stream?) {}
     func sentReset(code: UInt32) {}
@@ -112,10 +112,7 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
         isReading = true
         lastRead = now
         isPingOutstanding = false
-        unwrapInboundIn(data).withUnsafeReadableBytes {
-            session.receive($0)
-            received(bytes: $0.count, session)
-        }
+        unwrapInboundIn(data).withUnsafeReadableBytes { session.receive($0) }
         let readsLittle = session.hasTakenMuch(calls: self.readsLittle ? ReadSize.someCalls : ReadSize.manyCalls)
         if readsLittle != self.readsLittle { setReadSize(little: readsLittle, context) }
         if let failure = session.failure, !closesAfterFlush {

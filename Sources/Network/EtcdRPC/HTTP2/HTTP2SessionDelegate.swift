@@ -3,6 +3,8 @@
 protocol HTTP2SessionDelegate: AnyObject {
     /// The peer opens a stream. Called for servers only.
     func openedStream(_ id: Int32) -> HTTP2Stream
+    /// `count` bytes of DATA arrived, for which the connection's window is to be opened.
+    func receivedData(_ count: Int, _ session: HTTP2Session)
     /// A ping arrived; the session has acknowledged it.
     func receivedPing()
     /// The acknowledgement of one of our pings arrived.

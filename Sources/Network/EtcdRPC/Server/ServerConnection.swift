@@ -50,7 +50,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private var deadlineTimer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
 
-    /// A window opens when half of it is used. So by default 16 MiB are then free, which is the largest window of etcd.
+    /// So by default more than 16 MiB are always free, which is the largest window of etcd.
     private static let maximumWindowFactor = 8
     /// Expired calls are looked for at most this often, so that many short deadlines do not mean many searches.
     private static let deadlineGrain = TimeAmount.milliseconds(5)
@@ -184,10 +184,9 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     // MARK: Bounds
 
-    override func received(bytes: Int, _ session: HTTP2Session) {
-        if link.received(bytes, now: lastRead) { session.submitPing(LinkWindow.pingPayload) }
-        // A client may give each update to one stream in turn, so they are as small as those of grpc-go.
-        if connectionWindow == link.size { session.openConnectionWindow(ifUsed: link.size / 4) }
+    override func receivedData(_ count: Int, _ session: HTTP2Session) {
+        if link.received(count, now: lastRead) { session.submitPing(LinkWindow.pingPayload) }
+        if !link.holdsUpdates { session.openConnectionWindow() }
     }
 
     private func resizeWindow() {
@@ -302,9 +301,10 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     override func receivedPingAcknowledgement(_ payload: UInt64) {
         super.receivedPingAcknowledgement(payload)
-        if payload == LinkWindow.pingPayload {
-            link.acknowledged(now: lastRead)
+        if payload == LinkWindow.pingPayload, let session = sessionIfOpen {
+            if link.acknowledged(now: lastRead) { session.submitPing(LinkWindow.pingPayload) }
             resizeWindow()
+            session.openConnectionWindow()
         }
         guard payload == Self.drainPayload, isDraining, !hasSentFinalGoAway, let session = sessionIfOpen else { return }
         hasSentFinalGoAway = true
