@@ -318,7 +318,8 @@ let networkTargets = group(
         tests("SocketsTests", ["EtcdSockets"] + nio),
         tests(
             "GRPCTests",
-            ["EtcdFlowControl", "CEtcdNGHTTP2", "EtcdRPC", "EtcdWireFormat", "TestSupport", nioEmbedded] + nio),
+            ["EtcdFlowControl", "CEtcdNGHTTP2", "EtcdRPC", "EtcdSockets", "EtcdWireFormat", "TestSupport", nioEmbedded]
+                + nio),
         tests(
             "EtcdRPCClientTests",
             [

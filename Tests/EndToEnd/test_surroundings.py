@@ -84,6 +84,19 @@ def test_a_restore_needs_no_more_address_space_than_its_file(member_with, direct
     assert (restored / "member/snap/db").exists()
 
 
+def test_clients_have_as_many_descriptors_as_in_etcd(member_with):
+    member = member_with(settings.UNDER_TEST)
+    start(member, env=member.environment(), preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (2048, 2048)))
+    host, port = member.endpoint.rsplit(":", 1)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    # All but etcd's 150, and a few for the harness.
+    clients = [socket.create_connection((host, int(port)), timeout=60) for _ in range(2048 - 150 - 8)]
+    clients[-1].sendall(b"GET /version HTTP/1.0\r\n\r\n")
+    assert b" 200 " in clients[-1].recv(100)
+    for client in clients:
+        client.close()
+
+
 def test_clients_beyond_the_descriptors_wait_for_their_turn(member_with):
     member = member_with(settings.UNDER_TEST)
     start(member, env=member.environment(), preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256)))

@@ -6,10 +6,10 @@ public struct DescriptorBudget: Equatable, Sendable {
     /// The descriptors that are not for clients but for files, listeners and other members. etcd reserves as many.
     private static let reserved = 150
     /// How many of them connections to the peer port may take. Each member has a handful.
-    private static let reservedForPeers = 75
+    package static let reservedForPeers = 75
     /// The limit of connections to the peer port. A follower of upstream etcd opens one for each renewal that it forwards.
     private static let maximumPeers = 16_384
-    /// With no more descriptors than this, clients have as many as in etcd. An eighth of the rest is for the peer port.
+    /// The peer port may also borrow an eighth of the descriptors beyond these, while clients do not use them.
     private static let usualLimit = 1024
 
     /// How many connections clients may have.
@@ -21,7 +21,7 @@ public struct DescriptorBudget: Equatable, Sendable {
     public init(descriptors: Int) {
         peers = min(
             Self.maximumPeers, Self.reservedForPeers + (max(descriptors, Self.usualLimit) - Self.usualLimit) / 8)
-        clients = max(descriptors / 2, descriptors - Self.reserved - (peers - Self.reservedForPeers))
+        clients = max(descriptors / 2, descriptors - Self.reserved)
     }
 
     /// The shares of this process. They are taken from the hard limit, because the soft limit is or will be raised to

@@ -1,4 +1,5 @@
 import EtcdMembership
+import EtcdSockets
 import NIOCore
 
 /// The connections to one URL for requests other than Raft's traffic. Confined to the event loop.
@@ -21,6 +22,7 @@ final class RequestPool: @unchecked Sendable {
     private let dialer: Dialer
     private let limit: Int
     private var connections: [ObjectIdentifier: RequestConnection] = [:]
+    private let descriptors = DescriptorLoan(reserve: DescriptorBudget.reservedForPeers / 2)
     /// The one that was used last comes last and is taken first, so that those which are too many time out.
     private var idle: [RequestConnection] = []
     /// A queue for each path, none of them empty. They take turns, so that no crowd of other requests holds up a renewal.
@@ -63,7 +65,11 @@ final class RequestPool: @unchecked Sendable {
                 send()
             }
         }
-        while lacksConnections, connections.count < limit, dials < Self.dialsPerInterval { dial() }
+        while lacksConnections, connections.count < limit, dials < Self.dialsPerInterval,
+            descriptors.resize(to: connections.count + 1)
+        {
+            dial()
+        }
     }
 
     private var lacksConnections: Bool { waiting.reduce(0) { $0 + $1.count } > connecting }
@@ -98,7 +104,10 @@ final class RequestPool: @unchecked Sendable {
         }
     }
 
-    private func forget(_ connection: RequestConnection) { connections[ObjectIdentifier(connection)] = nil }
+    private func forget(_ connection: RequestConnection) {
+        connections[ObjectIdentifier(connection)] = nil
+        descriptors.resize(to: connections.count)
+    }
 
     func tick(_ now: NIODeadline) {
         for connection in idle {

@@ -56,6 +56,7 @@ final class TransportCore: @unchecked Sendable {
     private var remotes: [UInt64: Pipeline] = [:]
     var removed: Set<UInt64> = []
     private var served: [ObjectIdentifier: PeerServerConnection] = [:]
+    private let descriptors = DescriptorLoan(reserve: DescriptorBudget.reservedForPeers)
     private var listeners: [any Channel] = []
     private var requests: [ServiceURL: RequestPool] = [:]
     private var senders: [ObjectIdentifier: SnapshotSender] = [:]
@@ -352,18 +353,21 @@ final class TransportCore: @unchecked Sendable {
     /// keep members out.
     func opened(_ connection: PeerServerConnection) -> Bool {
         guard !isStopped else { return false }
-        if served.count >= settings.connectionLimit {
+        if served.count >= settings.connectionLimit || !descriptors.resize(to: served.count + 1) {
             let idle = served.values.filter(\.mayGo)
             guard let oldest = idle.min(by: { $0.lastRead < $1.lastRead }) else { return false }
-            closed(oldest)
+            served[ObjectIdentifier(oldest)] = nil
+            served[ObjectIdentifier(connection)] = connection
             oldest.close()
+        } else {
+            served[ObjectIdentifier(connection)] = connection
         }
-        served[ObjectIdentifier(connection)] = connection
         return true
     }
 
     func closed(_ connection: PeerServerConnection) {
         served[ObjectIdentifier(connection)] = nil
+        descriptors.resize(to: served.count)
     }
 
     /// Reserves memory for `count` more bytes of bodies; false when there is none.

@@ -1,3 +1,4 @@
+import EtcdSockets
 import NIOCore
 import NIOPosix
 import Testing
@@ -27,7 +28,7 @@ import Testing
 
     /// The turns in which a listener accepts what it may of the clients that wait for it.
     private func turns(waiting: Int, limit: Int) async throws -> [Int] {
-        let (group, count) = (MultiThreadedEventLoopGroup.singleton, AcceptLimit.Count())
+        let (group, count) = (MultiThreadedEventLoopGroup.singleton, ConnectionCount())
         let (reports, report) = AsyncStream.makeStream(of: Int.self)
         let listener = try await ServerBootstrap(group: group)
             .serverChannelOption(.autoRead, value: false)

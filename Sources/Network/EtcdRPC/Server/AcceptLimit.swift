@@ -1,3 +1,4 @@
+import EtcdSockets
 import NIOCore
 import Synchronization
 
@@ -9,17 +10,12 @@ final class AcceptLimit: ChannelDuplexHandler {
     typealias InboundIn = any Channel
     typealias OutboundIn = NIOAny
 
-    /// The connections of all listeners of a server, and the places that they have reserved.
-    final class Count: Sendable {
-        fileprivate let open = Atomic(0)
-    }
-
     /// Connections end on other event loops, so a full listener looks for room this often.
     private static let pause = TimeAmount.milliseconds(10)
     /// The calls of other connections wait while those of one turn are set up.
     private static let maximumInTurn = 128
 
-    private let count: Count
+    private let count: ConnectionCount
     private let limit: Int
     private var isPaused = false
     /// In the last turn.
@@ -27,7 +23,7 @@ final class AcceptLimit: ChannelDuplexHandler {
     /// For all but the first connection of the next turn, since other listeners may use up the room until then.
     private var reserved = 0
 
-    init(_ count: Count, limit: Int) {
+    init(_ count: ConnectionCount, limit: Int) {
         self.count = count
         self.limit = limit
     }

@@ -52,6 +52,8 @@ public final class Server: Sendable {
         public var requestMemory = RequestMemory(limit: RequestMemory.usualLimit)
         /// The limit of connections; further ones wait in the system's queue.
         public var maximumConnections = Int.max
+        /// What counts against that limit, if more does than this server's connections.
+        package var connections: ConnectionCount?
         /// The memory for responses. Several servers may share one.
         public var responseMemory = ResponseMemory(limit: .max)
         /// The error for a client whose own requests or responses help to exhaust this memory.
@@ -141,7 +143,7 @@ public final class Server: Sendable {
     private let group: any EventLoopGroup
     private let loops: [ObjectIdentifier: EventLoopContext]
     private let state = NIOLockedValueBox(State())
-    private let accepted = AcceptLimit.Count()
+    private let accepted: ConnectionCount
 
     /// Creates a server that is not listening yet.
     ///
@@ -160,6 +162,7 @@ public final class Server: Sendable {
     ) {
         self.group = group
         self.configuration = configuration
+        accepted = configuration.connections ?? ConnectionCount()
         self.methods = MethodTable(methods, observer: observer)
         self.observer = observer
         endpoint = Endpoint(http: http)

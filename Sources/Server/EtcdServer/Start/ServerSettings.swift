@@ -28,6 +28,7 @@ extension Server.Configuration {
     init(_ configuration: MemberConfiguration) {
         self.init()
         maximumConnections = DescriptorBudget.ofProcess.clients
+        connections = .ofProcess
         overloadRefusal = Status(.tooManyRequests)
         // A cancelled call costs no more than another, and its memory counts until the member has done with it.
         limitsClientResets = false
