@@ -23,10 +23,17 @@ LONGEST_QUEUE = 0.5
 BURST = 64
 
 
+def opens_connection(packet: bytes) -> bool:
+    """Whether it is TCP's SYN without ACK."""
+    return packet[9] == 6 and packet[4 * (packet[0] & 15) + 13] & 0x12 == 0x02
+
+
 @dataclass
 class Rule:
     # Nothing passes.
     blocked: bool = False
+    # The source opens no connection, but answers on those of the destination.
+    closed: bool = False
     # Part of the packets that is lost, 0 to 1.
     loss: float = 0.0
     # Seconds that each packet is late, and by how much this varies; packets then overtake each other.
@@ -82,7 +89,7 @@ class Switch:
         if rule is None:
             self.deliver(destination, packet)
             return
-        if rule.blocked:
+        if rule.blocked or rule.closed and opens_connection(packet):
             self.counts.blocked += 1
             return
         if rule.loss and self.random.random() < rule.loss:

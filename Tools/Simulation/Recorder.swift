@@ -31,6 +31,7 @@ final class Recorder {
         case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers, readCompactedHistory
         case waitedForCompaction, prefetched, waitedForSnapshot
         case readMoved, readCopied, readTimedOut, readEndedNearQuota
+        case joined, responseWaited
     }
 
     /// One happening; the numbers mean what the kind says.

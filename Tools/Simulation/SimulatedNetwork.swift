@@ -23,6 +23,8 @@ final class SimulatedNetwork {
         var connectedFrom: Int64 = 0
         /// What waits for the partition to end, in order.
         var held: [Message] = []
+        /// What waits for the pipeline.
+        var unposted: [Message] = []
     }
 
     /// A partitioned stream holds this many messages; when there are more it breaks, as the transport's buffers do.
@@ -37,6 +39,8 @@ final class SimulatedNetwork {
     private var conditions: [Condition] = []
     private var streams: [Stream] = []
     private let capacity: Int
+    /// The others have opened no streams to this member, so it posts all that it sends.
+    private let unreachableMember: Int?
     /// What carries all messages while conditions last.
     var lasting: LastingLinks?
     /// Takes a message that arrived; returns whether there is anyone to take it.
@@ -49,6 +53,8 @@ final class SimulatedNetwork {
         self.simulator = simulator
         self.capacity = capacity
         random = simulator.makeRandom()
+        var dice = random
+        unreachableMember = dice.one(in: 8) ? dice.below(3) : nil
         conditions = Array(repeating: Condition(latency: latency), count: capacity * capacity)
         streams = Array(repeating: Stream(), count: capacity * capacity)
     }
@@ -75,11 +81,27 @@ final class SimulatedNetwork {
             }
             return
         }
+        if from == unreachableMember { return queueForPost(message, from: from, to: to) }
         let bytes = message.entries.reduce(0) { $0 + $1.data.count }
         if bytes > Self.pipelineBytes || (message.type == .append && random.one(in: 10)) {
             post(message, from: from, to: to)
         } else {
             push(message, from: from, to: to)
+        }
+    }
+
+    /// Messages wait for a connection, and are joined meanwhile.
+    private func queueForPost(_ message: Message, from: Int, to: Int) {
+        let link = link(from, to)
+        if let last = streams[link].unposted.lastIndex(where: { $0.type == message.type }) {
+            var room = Self.pipelineBytes
+            if streams[link].unposted[last].absorb(message, room: &room) {
+                return simulator.recorder.note(.joined, from, message.type.rawValue)
+            }
+        }
+        streams[link].unposted.append(message)
+        simulator.after(2 * random.delay(around: conditions[link].latency)) { [self] in
+            post(streams[link].unposted.removeFirst(), from: from, to: to)
         }
     }
 

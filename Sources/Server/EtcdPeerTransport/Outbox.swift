@@ -2,10 +2,12 @@ import EtcdRaftMessages
 import NIOCore
 
 /// The messages to one member that neither a stream nor a post has taken yet. Those without entries, such as heartbeats and votes,
-/// overtake the others. Nothing is dropped for being many: a message waits for as long as its client would.
+/// overtake the others. Nothing is dropped for being many: messages are joined, and each waits for as long as its client would.
 struct Outbox {
     /// A proposal is split into messages of about this size, unless one entry is larger. Other messages wait for one of them at most.
     static let chunkSize = 64 << 10
+    /// Appends are joined up to etcd's size of one.
+    static let joinedAppendSize = 1 << 20
     /// What a waiting message takes in memory besides its entries.
     static let messageCost = 256
     /// A last bound on the bytes of each queue, above the largest windows within which members send proposals and appends.
@@ -30,6 +32,25 @@ struct Outbox {
             guard let first = items.popFirst() else { return nil }
             bytes -= first.bytes
             return first.message
+        }
+
+        /// The first message, joined with the next ones of its type.
+        mutating func takeJoined() -> Message? {
+            guard var joined = take() else { return nil }
+            guard joined.isJoinable else { return joined }
+            var room = (joined.type == .append ? Outbox.joinedAppendSize : Outbox.chunkSize) - entryBytes(of: joined)
+            var passed = CircularBuffer<(message: Message, bytes: Int, expiry: NIODeadline)>()
+            while let next = items.first?.message {
+                if next.type != joined.type {
+                    passed.append(items.removeFirst())
+                } else if joined.absorb(next, room: &room) {
+                    _ = take()
+                } else {
+                    break
+                }
+            }
+            while let item = passed.popLast() { items.prepend(item) }
+            return joined
         }
 
         mutating func add(_ message: Message, expiry: NIODeadline, _ loss: inout Loss) {
@@ -57,8 +78,11 @@ struct Outbox {
 
     static func entryBytes(of message: Message) -> Int { message.entries.reduce(0) { $0 + $1.encodedSize } }
 
-    /// A request to transfer leadership stays behind the proposals, which must reach the leader while it takes them.
-    static func overtakes(_ message: Message) -> Bool { message.entries.isEmpty && message.type != .transferLeader }
+    /// A request to transfer leadership stays behind the proposals, which must reach the leader while it takes them. An empty append
+    /// would be rejected ahead of the entries that it follows.
+    static func overtakes(_ message: Message) -> Bool {
+        message.entries.isEmpty && message.type != .transferLeader && message.type != .append
+    }
 
     /// Returns what did not fit.
     mutating func add(_ message: Message, now: NIODeadline) -> Loss {
@@ -90,8 +114,11 @@ struct Outbox {
         return chunks
     }
 
-    /// The next message; one with entries only if `withEntries` allows it.
-    mutating func take(withEntries: Bool) -> Message? { control.take() ?? (withEntries ? bulk.take() : nil) }
+    /// The next of the messages that overtake.
+    mutating func takeControl() -> Message? { control.takeJoined() }
+
+    /// The next of the others.
+    mutating func takeBulk() -> Message? { bulk.takeJoined() }
 
     /// Drops what no client waits for any more.
     mutating func expire(_ now: NIODeadline) -> Loss {

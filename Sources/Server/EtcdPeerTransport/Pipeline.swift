@@ -3,10 +3,11 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// Holds a member's ``Outbox``, and posts its messages one by one while the member has not opened its stream. Confined to the event
+/// Holds a member's ``Outbox``, and posts its messages while the member has not opened its stream. Confined to the event
 /// loop.
 final class Pipeline {
-    /// How many posts may be in progress, as in etcd. One connection is left to messages without entries.
+    /// How many posts may be in progress, as in etcd. The first connection is left to messages without entries, and on the others
+    /// those come last, so that neither kind can starve the other.
     private static let connectionCount = 4
     /// A post has a second more for this many bytes. Only a dead connection is slower, and it holds up nothing but other entries.
     private static let slowestRate = 16 << 10
@@ -19,7 +20,6 @@ final class Pipeline {
     private let picker: URLPicker
     private let core: TransportCore
     private let connections: [RequestConnection]
-    private var postsWithEntries = 0
     private var isPosting = false
     private var isStopped = false
 
@@ -45,10 +45,12 @@ final class Pipeline {
         guard !isPosting, !isStopped, peer?.hasStream != true else { return }
         isPosting = true
         defer { isPosting = false }
-        while let connection = connections.first(where: { !$0.isBusy }),
-            let message = outbox.take(withEntries: postsWithEntries < Self.connectionCount - 1)
-        {
-            post(message, on: connection)
+        for connection in connections {
+            while !connection.isBusy,
+                let message = (connection === connections[0] ? nil : outbox.takeBulk()) ?? outbox.takeControl()
+            {
+                post(message, on: connection)
+            }
         }
     }
 
@@ -79,11 +81,8 @@ final class Pipeline {
         let question = RequestConnection.Question(
             method: .POST, path: "/raft", headers: headers, body: body, answerLimit: Self.answerLimit,
             timeout: core.setUpAndAnswerTimeout + .seconds(Int64(body.readableBytes / Self.slowestRate)))
-        let withEntries = message.entries.isEmpty ? 0 : 1
-        postsWithEntries += withEntries
         connection.ask(question, at: url) { [self] result in
             guard !isStopped else { return }
-            postsWithEntries -= withEntries
             do throws(TransportError) {
                 try PostAnswer.check(result)
                 peer?.activate()

@@ -120,7 +120,9 @@ final class StreamWriter: @unchecked Sendable {
             write()
         }
         guard kind == .messages, let pipeline = peer?.pipeline, !pipeline.outbox.isEmpty else { return }
-        while isOpen, let message = pipeline.outbox.take(withEntries: waitingBytes == 0) {
+        while isOpen,
+            let message = pipeline.outbox.takeControl() ?? (waitingBytes == 0 ? pipeline.outbox.takeBulk() : nil)
+        {
             send(message)
             if batch.readableBytes >= Outbox.chunkSize { write() }
         }

@@ -45,7 +45,7 @@ import Testing
         let (one, two) = (try await Node(1, electionMilliseconds: 60_000), try await Node(2))
         one.transport.setPeer(2, urls: [two.url])
         one.transport.send((0..<300).map { proposal($0..<$0 + 1, bytes: 1) })
-        let seen = try await two.log.wait("all are there") { $0.received.count == 300 }
+        let seen = try await two.log.wait("all are there") { numbers(in: $0.received).count == 300 }
         #expect(numbers(in: seen.received).sorted() == Array(0..<300))
         #expect(one.log.now.unreachable.isEmpty)
         try await one.stop()
@@ -70,8 +70,51 @@ import Testing
         var outbox = Outbox(lifetime: .seconds(7))
         let sent = [proposal(0..<1, bytes: 1), Message(type: .transferLeader, to: 2, from: 1)]
         for message in sent { _ = outbox.add(message, now: .now()) }
-        let taken = sent.compactMap { _ in outbox.take(withEntries: true) }
+        let taken = sent.compactMap { _ in outbox.takeControl() ?? outbox.takeBulk() }
         #expect(taken == sent)
+    }
+
+    @Test("What waits for a post is joined, across messages of other types")
+    func joinedInOutbox() {
+        func append(_ indexes: Range<UInt64>, commit: UInt64, term: UInt64 = 1, context: [UInt8] = []) -> Message {
+            Message(
+                type: .append, term: term, logTerm: 1, index: indexes.lowerBound - 1,
+                entries: indexes.map { Entry(term: 1, index: $0) }, commit: commit, context: context)
+        }
+        func response(_ index: UInt64, reject: Bool = false) -> Message {
+            Message(type: .appendResponse, term: 1, index: index, reject: reject)
+        }
+        func heartbeat(commit: UInt64, _ context: [UInt8]) -> Message {
+            Message(type: .heartbeat, term: 1, commit: commit, context: context)
+        }
+        let read = Message(type: .readIndex, entries: [Entry(data: [1])])
+        let change = Message(type: .propose, entries: [Entry(type: .configurationChange, data: [1])])
+        let (first, second) = (proposal(0..<1, bytes: 1), proposal(1..<2, bytes: 1))
+        let joined: [(sent: [Message], taken: [Message])] = [
+            (
+                [append(1..<3, commit: 0), append(3..<3, commit: 1), append(3..<5, commit: 2)],
+                [append(1..<5, commit: 2)]
+            ),
+            (
+                [response(3), heartbeat(commit: 1, [7]), response(5), heartbeat(commit: 2, []), response(4)],
+                [response(5), heartbeat(commit: 2, [7])]
+            ),
+            ([heartbeat(commit: 1, [7]), heartbeat(commit: 1, [8])], [heartbeat(commit: 1, [8])]),
+            ([first, read, second], [proposal(0..<2, bytes: 1), read]),
+        ]
+        let apart = [
+            [append(1..<3, commit: 0), append(4..<5, commit: 0)], [append(1..<3, commit: 0), append(2..<5, commit: 0)],
+            [append(1..<3, commit: 0), append(3..<5, commit: 0, term: 2)],
+            [append(1..<3, commit: 0), append(3..<5, commit: 0, context: [1])],
+            [response(3), response(4, reject: true), response(5)], [first, change, second], [read, read],
+            [proposal(0..<1, bytes: 40_000), proposal(1..<2, bytes: 40_000)],
+        ]
+        for (sent, expected) in joined + apart.map({ (sent: $0, taken: $0) }) {
+            var (outbox, taken) = (Outbox(lifetime: .seconds(7)), [Message]())
+            for message in sent { _ = outbox.add(message, now: .now()) }
+            while let message = outbox.takeControl() ?? outbox.takeBulk() { taken.append(message) }
+            #expect(taken == expected)
+        }
     }
 
     @Test("The outbox gives up a message only when its client has")
@@ -84,11 +127,11 @@ import Testing
             outbox.add(peerHeartbeat(1, 2), now: start + .seconds(1)), outbox.expire(start + .seconds(6)),
         ]
         #expect(losses.allSatisfy { $0 == Outbox.Loss() })
-        let taken = [false, false, true].map { outbox.take(withEntries: $0) }
+        let taken = [outbox.takeControl(), outbox.takeControl(), outbox.takeBulk()]
         #expect(taken == [peerHeartbeat(1, 2), nil, proposal(0..<2, bytes: 30_000)])
         let expired = outbox.expire(start + .seconds(7))
         #expect(expired == Outbox.Loss(messages: 2, proposals: 3))
-        let last = outbox.take(withEntries: true)
+        let last = outbox.takeBulk()
         #expect(last == proposal(5..<6, bytes: 1))
     }
 

@@ -31,6 +31,8 @@ class Day:
     round_trip: float = 0.002
     # Bytes per second from one member to another; 0 is no limit.
     bandwidth: float = 0
+    # Whether the leader's peer port cannot be reached, so that it posts its messages instead of streaming them.
+    closed_port: bool = False
 
     # To each member. Besides, each has a client of its own that puts and gets, one call at a time.
     connections: int = 1
@@ -63,7 +65,8 @@ class Day:
             f"syncs {1000 * self.sync:g} ms",
             self.slow_disk and f"a {self.slow_disk}'s {self.slower_by:g} s more", lengths("stalls", self.stalls),
             lengths("pauses", self.pauses), f"round trip {1000 * self.round_trip:g} ms",
-            self.bandwidth and f"{self.bandwidth / MEGABYTE:g} MB/s", f"{self.connections * self.members} connections",
+            self.bandwidth and f"{self.bandwidth / MEGABYTE:g} MB/s", self.closed_port and "the leader's port closed",
+            f"{self.connections * self.members} connections",
             self.spares_leader and "load on followers", self.rate and f"{self.rate:g} puts/s",
             self.busy_callers and f"{self.busy_callers * self.members} busy callers",
             self.crowd and f"crowd of {self.crowd} ({' '.join(self.crowd_calls)})",
@@ -107,6 +110,8 @@ def draw(seed: int) -> Day:
     if day.sync >= 0.2 and not day.slow_disk and dice.random() < 0.4:
         day.sync, day.slow_disk, day.slower_by = 0.005, "quorum", day.sync
     day.proxy = not day.auth and not day.tls and dice.random() < 0.3
+    # Followers forward renewals to that port.
+    day.closed_port = not day.leases and dice.random() < 0.15
     return day
 
 

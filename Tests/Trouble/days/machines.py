@@ -51,6 +51,8 @@ class Machines:
     def __init__(self, day: Day, binary: str, data: Path, logs: Path) -> None:
         made = namespaces.make(day.members, MTU)
         self.network = Network(made, seed=0)
+        self._closed_port = day.closed_port
+        self._set_links()
         self.all = [Machine(f"m{number}", one, "https" if day.tls else "http") for number, one in enumerate(made, 1)]
         self.tls: ssl.SSLContext | None = None
         flags = ["--initial-cluster", ",".join(f"{machine.name}={machine.peer_url}" for machine in self.all)]
@@ -81,12 +83,16 @@ class Machines:
         followers = [machine for machine in self.all if machine is not leader]
         for slow in {"": [], "leader": [leader], "follower": followers[:1], "quorum": followers}[day.slow_disk]:
             slow.disk.sync.value += day.slower_by
-        self.network.apply({link: {"delay": day.round_trip / 2, "rate": day.bandwidth} for link in self.network.links()})
+        self._set_links(delay=day.round_trip / 2, rate=day.bandwidth)
+
+    def _set_links(self, **rule: float) -> None:
+        """The port that may be closed is the first member's."""
+        self.network.apply({link: rule | {"closed": self._closed_port and link[1] == 1} for link in self.network.links()})
 
     def heal(self) -> None:
         for machine in self.all:
             machine.disk.sync.value = 0
-        self.network.heal()
+        self._set_links()
 
     def stall(self, until: float) -> None:
         for machine in self.all:

@@ -105,7 +105,9 @@ async def endure(day: Day, machines: Machines) -> float:
 async def run(day: Day, machines: Machines) -> Result:
     hosts = [machine.namespace.client_address for machine in machines.all]
     operators = [Channel(host, machines.tls) for host in hosts]
-    await find_leader(machines, operators)
+    while (leader := await find_leader(machines, operators)) and day.closed_port:
+        [status] = await statuses(operators[:1])
+        await operators[leader].call("Maintenance/MoveLeader", field(1, fields(status[1])[2]))
     token = await enable_auth(operators) if day.auth else ""
     port = PROXY_PORT if day.proxy else PORT
     leader = await find_leader(machines, [Channel(host, None, port=port) for host in hosts] if day.proxy else operators)
