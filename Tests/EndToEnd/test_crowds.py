@@ -66,6 +66,47 @@ def test_contenders_for_a_lock_beside_history(member_with):
     client.close()
 
 
+LIST = {"key": b"listed/", "range_end": b"listed0"}
+# Each may return a megabyte or more.
+READING_WRITES = {
+    "a branch": ("KV.Txn", {"success": [{"request_put": {"key": b"k"}}], "failure": [{"request_range": LIST}]}),
+    "a list": ("KV.Txn", {"success": [{"request_put": {"key": b"k"}}, {"request_range": LIST}]}),
+    "many ranges": ("KV.Txn", {"success": [{"request_put": {"key": b"k"}}, *[{"request_range": LIST}] * 127]}),
+    "a previous value": ("KV.Put", {"key": b"listed/0", "prev_kv": True}),
+}
+
+
+@pytest.mark.parametrize("write", READING_WRITES)
+def test_no_read_waits_for_the_memory_of_writes_that_wait_for_a_quorum(cluster_with, write):
+    # No write times out meanwhile.
+    cluster = cluster_with("ours", "ours", election_timeout=10_000)
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    for number in range(2):
+        leader.put(f"listed/{number}", "v" * 1_000_000)
+    follower.kill()
+    method, request = READING_WRITES[write]
+    calls = at_once(leader.client, method, [request] * 600)
+    url = f"http://{leader.endpoint}"
+    wait_until(lambda: metrics.scrape(url)["etcd_server_proposals_pending"].value() >= 100, "the writes to be proposed")
+    assert len(leader.ask("KV.Range", **LIST, serializable=True).kvs) == 2
+    assert not any(call.done() for call in calls)
+    for call in calls:
+        call.cancel()
+
+
+def test_writes_that_all_return_much_wait_for_memory_after_they_are_applied(member_with):
+    """Together they return more than the memory for responses, and each shows the store as its write left it."""
+    client = Client(member_with(None).start().endpoint)
+    client.call("KV.Put", key=b"listed/large", value=bytes(900_000))
+    write = {"success": [{"request_put": {"key": b"listed/small"}}, {"request_range": LIST}]}
+    calls = at_once(client, "KV.Txn", [write] * 1200)
+    while calls:
+        response = calls.pop(0).result()
+        large, small = response.responses[1].response_range.kvs
+        assert (len(large.value), small.mod_revision) == (900_000, response.header.revision)
+    client.close()
+
+
 @pytest.mark.parametrize(("streams", "size"), [(1000, 4000), (20_000, 100)])
 def test_watchers_that_fall_behind_keep_their_streams_and_harm_nobody(member_with, streams, size):
     """They open no window, so all their events stay with the member."""

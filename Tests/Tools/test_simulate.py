@@ -13,7 +13,7 @@ WORKLOADS = {
     "filling": "refusedForSpace alarmRaised alarmDisarmed defragmented readEndedNearQuota",
     "permissions": "permissionsChanged denied watchRevoked leaseDenied",
     "sharedStreams": "watchEnded splitScan",
-    "lists": "listed readInChunks wroteWithChunks readMoved readCopied readTimedOut",
+    "lists": "listed readInChunks wroteWithChunks readMoved readCopied readTimedOut responseWaited",
     "autoCompaction": "autoCompacted",
     "autopilot": "autopilotCompacted autopilotDefragments autopilotDisarms autopilotPromoted failedOver",
     "longLeases": "leaseRenewed lostLeader renewalForwarded leaseInspected",
@@ -57,7 +57,7 @@ def test_the_operator_causes_repairs_and_replacements():
 def test_small_stores_take_the_paths_of_large_ones():
     search(
         "stoppedInOrder stoppedInCompaction startedFromSavedIndex startedFromSavedFreeList defragmentedOffline storeChecked "
-        "compactionHashesCompared backupRestored newClusterForced transferResumed prefetched")
+        "compactionHashesCompared backupRestored newClusterForced transferResumed prefetched joined")
 
 
 def test_defragmentations_go_on_in_steps_and_break():

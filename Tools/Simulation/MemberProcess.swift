@@ -288,6 +288,7 @@ final class MemberProcess {
         defer { core.mayUseStore = true }
         loop.wake(at: now)
         if world.lasting == nil { loop.pace.compactionStep = 1 + random.below(20) }
+        core.applier.responseRoom = responses.inlineRoom
         keepSomeForStandIn(of: &events)
         for event in events {
             switch event {

@@ -12,7 +12,8 @@ extension MemberProcess {
         let (prefetch, revision) = (Prefetch(write), view.currentRevision)
         var (rest, foreseen) = (prefetch, Set<[UInt8]>())
         while let pairs = rest.nextBatch(on: view) { foreseen.formUnion(pairs.map(\.key)) }
-        let claimed = InlineReads().claim(for: write, on: view, pairs: random.pick([4, .max]))
+        var size = ResponseSize(on: view, pairs: random.pick([4, .max]))
+        let claimed = size.of(write) ?? .max
         let judged = { [unowned self] (outcome: Reply) in
             if kind == .txn, case .success(let response) = outcome { judge(foreseen, claimed, at: revision, response) }
             reply(outcome)

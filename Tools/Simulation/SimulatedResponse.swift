@@ -8,6 +8,8 @@ struct ResponseWork {
     let quotaMargin: Int
     /// In microseconds.
     let timeout: Int64
+    /// What each turn finds of the memory for responses.
+    let inlineRoom: Int
     /// The rests of the responses that are being copied, counted apart from `copies`.
     fileprivate var copiedBytes = 0
 
@@ -16,6 +18,7 @@ struct ResponseWork {
         copies = CopyMemory(limit: random.pick([300, 1_500, 4_000, 1 << 20]))
         quotaMargin = random.pick([50_000, HeldView.quotaMargin])
         timeout = random.pick([300_000, 1_000_000, 60_000_000])
+        inlineRoom = random.pick([0, 500, .max, .max])
     }
 }
 
@@ -90,7 +93,11 @@ final class SimulatedResponse {
 
     private func prepare() throws(EtcdError) {
         let isPrepared = try answer.prepare(pairs: 1 + process.random.below(30), &diskReads, newest: newest)
-        if isPrepared { try makeChunk() } else { afterStep(prepare) }
+        guard isPrepared else { return afterStep(prepare) }
+        // A write's response waits for its memory as for a slow client.
+        guard mayStall() else { return try makeChunk() }
+        world.recorder.note(.responseWaited, member)
+        try step()
     }
 
     private func makeChunk() throws(EtcdError) {
@@ -125,12 +132,17 @@ final class SimulatedResponse {
             world.recorder.note(.readInChunks, member, UInt64(written.count))
             return end(.success(written))
         }
+        _ = mayStall()
+        afterStep(step)
+    }
+
+    /// Starts the timeout for the next chunk, and returns whether that has to wait.
+    private func mayStall() -> Bool {
         let now = world.simulator.now
         timesOutAt = now + process.responses.timeout
-        if world.lasting == nil, !world.isHealed, unwritten > 100, process.random.one(in: 6) {
-            stalledUntil = now + process.random.delay(around: 1_000_000)
-        }
-        afterStep(step)
+        guard world.lasting == nil, !world.isHealed, unwritten > 100, process.random.one(in: 6) else { return false }
+        stalledUntil = now + process.random.delay(around: 1_000_000)
+        return true
     }
 
     private func step() throws(EtcdError) {

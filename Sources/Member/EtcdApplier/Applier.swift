@@ -72,7 +72,9 @@ package final class Applier {
     /// Whether the request that is being applied gets a response.
     var answers = true
     package var inlineReads = InlineReads()
-    /// Of the open transaction: what it has used of that, and its postponed reads with the number of changes before each.
+    /// How many bytes inline reads may still take in all. The owner renews it before each turn.
+    package var responseRoom = Int.max
+    /// Of the open transaction: what it has read inline, and its postponed reads with the number of changes before each.
     var bytesReadInline = 0
     var readsWithinRevision: [(range: ChunkedRange, changes: Int)] = []
 
@@ -297,7 +299,7 @@ package final class Applier {
         if alarms.isCorrupt { try refuseWhenCorrupt(kind) }
         if auth.state.isEnabled { try authorise(kind, request) }
         switch kind {
-        case .put: return try put(request.request).map { .message($0) }
+        case .put: return try put(request.request)
         case .deleteRange:
             let deletion = try decode { () throws(WireError) in try DeleteRangeRequest(decoding: request.request) }
             guard mayWaitForDisk || deletion.reads.areCached(in: store) else { return nil }

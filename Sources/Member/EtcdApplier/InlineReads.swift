@@ -2,7 +2,8 @@ import EtcdAPI
 import EtcdMVCC
 
 /// How many bytes of pairs the applier reads for the response to one write. All later entries wait meanwhile, so an operation that
-/// needs more keeps a view of the store instead, and is sent in chunks like a large read.
+/// needs more keeps a view of the store instead, and is sent in chunks like a large read. The same goes for one that finds no room in
+/// the memory for responses, so a write need not reserve all that it might return while it waits for the log.
 package struct InlineReads: Sendable {
     /// For all operations together: about a millisecond.
     var bytes: Int
@@ -11,18 +12,10 @@ package struct InlineReads: Sendable {
 
     package init(bytes: Int = 1 << 20, bytesEach: Int = 8 << 10) { (self.bytes, self.bytesEach) = (bytes, bytesEach) }
 
-    /// The memory to claim for the response to `write`, whichever branches it takes. Looks at no more than `pairs` in the index.
-    package func claim(for write: RequestOp, on view: StoreView, pairs: Int) -> Int {
-        var size = ResponseSize(on: view, pairs: pairs, ceiling: bytes)
-        let whole = size.of(write) ?? .max
-        // A chunk holds at least one pair.
-        return whole <= bytes ? whole : bytes + ownBytes(of: write, on: view) + size.longestPair
-    }
-
-    /// What its operations take besides the bytes that they share.
-    private func ownBytes(of operation: RequestOp, on view: StoreView) -> Int {
+    /// What the response to `write` takes even if there is no room for inline reads, whichever branches it takes.
+    package func ownBytes(of write: RequestOp, on view: StoreView) -> Int {
         func sum(_ branch: [RequestOp]) -> Int { branch.reduce(0) { $0 + ownBytes(of: $1, on: view) } }
-        return switch operation {
+        return switch write {
         case .none: 0
         case .range(let range): bytesEach + ChunkedRange.sortingBytes(of: range, on: view)
         case .put(let put): put.prevKV ? bytesEach : 0
@@ -36,11 +29,12 @@ extension Applier {
     /// The pairs that `request` finds at this point of the open transaction, to be read later. Nil if they are to be read now.
     func postpone(_ request: RangeRequest, field: Int = ChunkedRange.usualField) throws(EtcdError) -> ChunkedRange? {
         guard answers, !request.countOnly else { return nil }
-        let allowed = max(inlineReads.bytes - bytesReadInline, inlineReads.bytesEach)
+        let allowed = max(min(inlineReads.bytes - bytesReadInline, responseRoom), inlineReads.bytesEach)
         let bytes = store.storedBytes(
             key: request.key, end: request.end, revision: request.revision, limit: request.readLimit, upTo: allowed)
         guard bytes > allowed else {
             bytesReadInline += bytes
+            responseRoom -= min(responseRoom, bytes)
             return nil
         }
         let range = try ChunkedRange(request, on: store.viewWithPendingChanges(), field: field)

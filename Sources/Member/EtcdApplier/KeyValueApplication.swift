@@ -6,7 +6,7 @@ import EtcdWireFormat
 extension Applier {
     /// A put that needs nothing from the previous version goes into the store straight from the entry's bytes.
     /// Nil if it would read the file and may not.
-    func put(_ bytes: UnsafeRawBufferPointer) throws(EtcdError) -> [UInt8]? {
+    func put(_ bytes: UnsafeRawBufferPointer) throws(EtcdError) -> Reply? {
         let view = try decode { () throws(WireError) in try PutRequestView(bytes) }
         guard mayWrite(view) else { return nil }
         guard view.isPlain else {
@@ -16,7 +16,7 @@ extension Applier {
         if alarms.isOutOfSpace { throw .noSpace }
         if view.lease != 0, !lessor.contains(view.lease) { throw .leaseNotFound }
         write(view)
-        return encodePut(header: header(), previous: nil)
+        return .message(encodePut(header: header(), previous: nil))
     }
 
     /// An update that succeeds goes into the store the same way, and the index has what it compares. Nil, with nothing
@@ -51,7 +51,7 @@ extension Applier {
         endTransaction()
     }
 
-    private func put(_ request: PutRequest) throws(EtcdError) -> [UInt8] {
+    private func put(_ request: PutRequest) throws(EtcdError) -> Reply {
         if alarms.isOutOfSpace { throw .noSpace }
         if request.lease != 0, !lessor.contains(request.lease) { throw .leaseNotFound }
         let before = counts
@@ -60,7 +60,7 @@ extension Applier {
         store.begin()
         _ = put(request.key, write)
         endTransaction()
-        return encodePut(header: header(), previous: write.previous)
+        return Reply(response(to: write, header: header()))
     }
 
     /// The transaction that an entry holds.
@@ -73,11 +73,20 @@ extension Applier {
         var value: [UInt8]
         var lease: Int64
         var previous: [UInt8]?
+        /// That version, if it is to be read later.
+        var postponed: ChunkedRange?
+    }
+
+    private func response(to put: ResolvedPut, header: ResponseHeader) -> ResponseLayout {
+        let bytes = encodePut(header: header, previous: put.previous)
+        return put.postponed.map { .previous(head: bytes, $0) } ?? .bytes(bytes)
     }
 
     private func resolve(_ request: PutRequest) throws(EtcdError) -> ResolvedPut {
         var put = ResolvedPut(value: request.value, lease: request.lease, previous: nil)
-        guard request.prevKV && answers || request.ignoreValue || request.ignoreLease else { return put }
+        if request.prevKV { put.postponed = try postpone(RangeRequest(key: request.key)) }
+        let returnsPrevious = request.prevKV && answers && put.postponed == nil
+        guard returnsPrevious || request.ignoreValue || request.ignoreLease else { return put }
         let stored = try stored(request.key)
         if request.ignoreValue || request.ignoreLease {
             guard let stored else { throw .keyNotFound }
@@ -87,7 +96,7 @@ extension Applier {
             if request.ignoreValue { put.value = current.value }
             if request.ignoreLease { put.lease = current.lease }
         }
-        if request.prevKV && answers { put.previous = stored }
+        if returnsPrevious { put.previous = stored }
         return put
     }
 
@@ -161,14 +170,11 @@ extension Applier {
                 return (.range, .range(range, ResponseHeader(revision: store.visibleRevision)))
             }
             return (.range, .bytes(try RangeQuery.answer(request, on: reads, header: ResponseHeader())))
-        case .put(var request):
+        case .put(let request):
             budget -= 1
-            let postponed = request.prevKV ? try postpone(RangeRequest(key: request.key)) : nil
-            if postponed != nil { request.prevKV = false }
             let write = try resolve(request)
             let revision = put(request.key, write)
-            let bytes = encodePut(header: ResponseHeader(revision: revision), previous: write.previous)
-            return (.put, postponed.map { .previous(head: bytes, $0) } ?? .bytes(bytes))
+            return (.put, response(to: write, header: ResponseHeader(revision: revision)))
         case .none, .deleteRange, .txn: throw .keyNotFound
         }
     }

@@ -16,8 +16,6 @@ package struct ResponseSize {
     private let ceiling: Int
     /// The puts of the transaction so far, which its later operations may read.
     private var written = WrittenBytes()
-    /// Of those that were looked at.
-    private(set) var longestPair = 0
 
     /// - Parameters:
     ///   - pairs: how many pairs a measurement may look at; beyond that, it returns nil.
@@ -44,7 +42,7 @@ package struct ResponseSize {
             }
             return steps >= 0 && bound <= ceiling && (count < limit || !keepsFirst)
         }
-        (self.steps, longestPair) = (steps, max(longestPair, largest))
+        self.steps = steps
         return steps >= 0 ? bound + written.sum(from: request.key, to: end) : nil
     }
 

@@ -98,9 +98,8 @@ extension MemberCore {
 
     /// Replies up to this length are not counted. There are at most as many of them as waiting requests.
     private static let smallReply = 16 << 10
-    /// How many bytes the longer replies of one turn may take together; a single one may take more. A request of a few
-    /// bytes can ask for megabytes. Admission reserves what the store holds at that time, which is less than this for all
-    /// requests together, so only a store that grew meanwhile gets here.
+    /// How many bytes the longer replies of one turn may take together; a single one may take more. What is reserved for
+    /// writes and the room for their inline reads are less than this, so only a store that grew meanwhile gets here.
     static let replyBytesPerTurn = 1 << 30
 
     /// The reply, or an error if the earlier replies of this turn leave no room for it.

@@ -110,11 +110,6 @@ public final class StoreView: Sendable {
         }
     }
 
-    /// The length of the stored key-value of `key`, without reading the file; 0 if there is none.
-    package func storedCount(of key: [UInt8]) -> Int {
-        key.withUnsafeBytes { index.reader.state(of: $0, at: currentRevision) }?.storedCount ?? 0
-    }
-
     /// The revision of the key's last put or deletion up to `revision`; nil if the store keeps none.
     package func lastChange(of key: [UInt8], through revision: Int64) throws(StoreError) -> Int64? {
         try withRange(key, nil) { (range) throws(StoreError) in

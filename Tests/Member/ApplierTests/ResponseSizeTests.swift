@@ -53,14 +53,12 @@ import Testing
     }
 
     @Test(arguments: [
-        ("txn if version of x = 0 then put x v else get b", 2),
-        ("txn if version of x = 0 then put x v else get a end=0", 3 + 2), ("delete a end=e prev", 3 + 2),
-        ("txn then get d ; get d ; get d ; put d v prev", 3 + 8),
+        ("put a v", 0), ("put a v prev", 1), ("delete a end=e prev", 1),
+        ("txn if version of x = 0 then put x v else get a end=0", 1), ("txn then get d ; get d ; put d v prev", 3),
     ])
-    func aWriteClaimsAtMostWhatTheApplierReadsAndOnePair(request: String, kilobytes: Int) throws {
+    func aWriteReservesOnlyALittleForEachRead(request: String, reads: Int) throws {
         var words = Words(request)
-        let claim = InlineReads(bytes: 3_000, bytesEach: 10).claim(for: words.operation(), on: try view(), pairs: .max)
-        #expect(claim / 1_000 == kilobytes)
+        #expect(InlineReads(bytesEach: 10).ownBytes(of: words.operation(), on: try view()) == 10 * reads)
     }
 
     @Test(arguments: [("", 4), ("limit=1", 2)])
@@ -70,8 +68,7 @@ import Testing
         guard case .range(let request) = operation else { throw EtcdError.keyNotFound }
         let range = try ChunkedRange(request, on: view)
         while try !range.prepare(pairs: 1) { #expect(range.heldBytes <= 48 * pairs) }
-        let claim = InlineReads(bytes: 0, bytesEach: 0).claim(for: operation, on: view, pairs: .max)
-        #expect(claim >= view.storedCount(of: request.key) + 48 * pairs)
+        #expect(InlineReads(bytesEach: 0).ownBytes(of: operation, on: view) == 48 * pairs)
     }
 
     @Test func oneStepCopiesAnyNumberOfSmallRanges() throws {

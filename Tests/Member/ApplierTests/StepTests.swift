@@ -56,6 +56,7 @@ private final class Member {
         uncommitted.append(entry)
         let before = applier.store.view()
         applier.inlineReads = InlineReads(bytes: Int.random(in: 0...300, using: &random), bytesEach: 0)
+        applier.responseRoom = Int.random(in: 0...600, using: &random)
         var crashes = Int.random(in: 0..<20, using: &random) == 0 ? 1 : 0
         while true {
             var budget = Int.random(in: 1...9, using: &random)

@@ -212,19 +212,12 @@ final class KeyValueService: Sendable {
         return try message.withUnsafeBytes { bytes in
             guard let request = UpdateRequestView(bytes) else { return false }
             try RequestCheck.check(request, limit: limits.txnOperations)
-            var response: SharedBudget.Claim?
             if let range = request.otherwise, !range.countOnly {
                 // A request that has to wait, for the disk or for memory, is decoded.
-                let view = publisher.latest()
-                if request.needsPrefetch(on: view) { return false }
-                let bytes = range.keysOnly ? 0 : view.storedCount(of: range.key)
-                if bytes > RequestMemory.smallMessage {
-                    response = large.memory.budget.take(bytes, for: call.connectionNumber)
-                    if response == nil { return false }
-                }
+                guard large.inlineRoom > 0, !request.needsPrefetch(on: publisher.latest()) else { return false }
             }
             let cost = RequestCost.put(key: request.put.key.count, value: request.put.value.count)
-            try propose(.txn, request, cost: cost, call, response: response)
+            try propose(.txn, request, cost: cost, call)
             return true
         }
     }
@@ -375,17 +368,19 @@ final class KeyValueService: Sendable {
         }
     }
 
-    /// Proposes a write once the memory for its response is granted. So it waits before it is applied, not after.
+    /// Proposes a write once its response would find memory. It reserves only what it takes in any case, since it may wait long for the
+    /// log and then return little.
     private func propose(
         _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, as write: RequestOp, cost: Int,
         _ call: UnaryCall
     ) {
-        let responseBytes = InlineReads().claim(
-            for: write, on: publisher.latest(), pairs: Self.pairsMeasuredOnEventLoop)
-        guard responseBytes > RequestMemory.smallMessage else {
-            return call.answering { try propose(kind, request, cost: cost, call) }
-        }
-        large.admit(call, bytes: responseBytes) { [self] claim in
+        let (view, small) = (publisher.latest(), RequestMemory.smallMessage)
+        let own = InlineReads().ownBytes(of: write, on: view)
+        var size = ResponseSize(
+            on: view, pairs: Self.pairsMeasuredOnEventLoop, ceiling: max(own, LargeReads.chunkBytes))
+        let whole = own <= small && large.inlineRoom > 0 ? 0 : size.of(write) ?? .max
+        guard whole > small else { return call.answering { try propose(kind, request, cost: cost, call) } }
+        large.admitWrite(call, returning: whole, reserving: min(own, whole)) { [self] claim in
             call.answering { try propose(kind, request, cost: cost, call, response: claim) }
         }
     }

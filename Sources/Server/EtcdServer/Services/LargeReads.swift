@@ -4,7 +4,6 @@ import EtcdMVCC
 import EtcdRPC
 import NIOCore
 import NIOPosix
-import Synchronization
 
 /// Reads whose responses may be large. The responses are made on the readers' threads, chunk by chunk as clients take
 /// them. A read holds a view of the store only while it has its memory, and only for a limited time.
@@ -17,6 +16,8 @@ final class LargeReads: Sendable {
     static let timeouts = ResponseTimeout.Limits(chunk: .seconds(60), whole: .minutes(10))
 
     let memory: ResponseMemory
+    /// What writes reserve for their responses before they are proposed. It is apart from `memory`, so that no read waits for the log.
+    private let reservations: SharedBudget
     let copies: CopyMemory
     let readers: NIOThreadPool
     private let diskReaders: NIOThreadPool
@@ -32,6 +33,7 @@ final class LargeReads: Sendable {
         self.readers = readers
         self.diskReaders = diskReaders
         self.memory = memory
+        reservations = SharedBudget(limit: memory.limit / 2)
         copies = CopyMemory(limit: memory.limit)
         self.publisher = publisher
     }
@@ -50,11 +52,24 @@ final class LargeReads: Sendable {
         UnaryRead(call, self, diskReads, confirm, observe, make).begin()
     }
 
-    /// Sends the response to a write. That has waited for its `claim` before it was applied, and does not wait again with a view.
-    func send(_ answer: ReadAnswer, to call: UnaryCall, claim: SharedBudget.Claim?) {
+    /// How many bytes the applier may read into responses without asking.
+    var inlineRoom: Int { max(0, memory.limit / 2 - memory.used) }
+
+    /// Calls `body` when the responses of the connection's earlier calls have found memory, and `bytes` are reserved. So a client that
+    /// reads nothing cannot gather responses without end.
+    func admitWrite(
+        _ call: UnaryCall, returning most: Int, reserving bytes: Int, _ body: @escaping (SharedBudget.Claim?) -> Void
+    ) {
+        admit(call, bytes: min(most, Self.chunkBytes)) { [reservations] _ in
+            guard bytes > RequestMemory.smallMessage else { return body(nil) }
+            call.wait(for: min(bytes, reservations.limit / 2), of: reservations, body)
+        }
+    }
+
+    /// Sends the response to a write. It cannot be made again, so it waits for its memory with its view.
+    func send(_ answer: ReadAnswer, to call: UnaryCall, reservation: SharedBudget.Claim?) {
         guard !call.isCancelled else { return }
-        UnaryRead(call, self, .few, {}, { _ in }, { _ in answer })
-            .begin(with: claim ?? memory.budget.adopt(Self.chunkBytes, for: call.connectionNumber))
+        UnaryRead(call, self, .few, {}, { _ in }, { _ in answer }).beginAfterWrite(reservation)
     }
 
     /// Runs `copy` for the bytes of a chunk on a reader's thread, and `then` with its error on `eventLoop`.
@@ -106,195 +121,4 @@ final class LargeReads: Sendable {
     /// The status for a client that is too slow. etcd has no such case, because it holds the whole response in memory.
     static let tooSlow = Status(
         .resourceExhausted, "etcdserver: the response was not read in time, and its view of the store cannot be kept")
-}
-
-/// A unary read in progress. The response's length is measured and its chunks are made on the readers' threads;
-/// everything else happens on the call's event loop.
-private final class UnaryRead: StreamHandler, @unchecked Sendable {
-    /// An uncached list lets the next one have its thread after this long, in nanoseconds, so that a short one is not held up.
-    private static let turn: Int64 = 5_000_000
-
-    private let call: UnaryCall
-    private let reads: LargeReads
-    private var diskReads: DiskReads
-    private var threads: NIOThreadPool { reads.threads(for: diskReads) }
-    private var claim: SharedBudget.Claim?
-    private let confirm: @Sendable () throws(EtcdError) -> Void
-    private let observe: @Sendable (LargeReads.Outcome) -> Void
-    private let make: @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
-    private let started = Clock.nanoseconds
-    private let isOver = Atomic<Bool>(false)
-    private var answer: ReadAnswer?
-    private var release: ViewRelease?
-    private var isReading = false
-
-    init(
-        _ call: UnaryCall, _ reads: LargeReads, _ diskReads: DiskReads,
-        _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
-        _ observe: @escaping @Sendable (LargeReads.Outcome) -> Void,
-        _ make: @escaping @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
-    ) {
-        self.call = call
-        self.reads = reads
-        self.diskReads = diskReads
-        self.confirm = confirm
-        self.observe = observe
-        self.make = make
-    }
-
-    func begin(with claim: SharedBudget.Claim? = nil) {
-        self.claim = claim
-        call.onCancel { [self] _ in isOver.store(true, ordering: .relaxed) }
-        prepare()
-    }
-
-    private func prepare() {
-        threads.submit { [self] _ in
-            // The call is over, so the response is not needed any more.
-            if isOver.load(ordering: .relaxed) { return }
-            do throws(EtcdError) {
-                let answer: ReadAnswer
-                if let begun = self.answer {
-                    answer = begun
-                } else {
-                    let view = reads.publisher.latest()
-                    answer = try make(view)
-                    release = ViewRelease(answer.ranges.first?.view ?? view, reads)
-                }
-                self.answer = answer
-                let isPrepared = try answer.prepare(&diskReads, newest: reads.publisher.latest())
-                guard hasMemory(for: answer) else { return }
-                // Other reads have their turn between two steps.
-                guard isPrepared else { return prepare() }
-                observe(LargeReads.Outcome(start: started, answer: .success(answer)))
-                makeChunk(of: answer) { [self] first in
-                    switch first {
-                    case .success(let first): send(first: first, of: answer)
-                    case .failure(let error): call.fail(Self.status(error))
-                    }
-                }
-            } catch {
-                if answer?.length ?? 0 == 0 { observe(LargeReads.Outcome(start: started, answer: .failure(error))) }
-                call.fail(Status(error))
-            }
-        }
-    }
-
-    /// Runs on one of the `threads`, and calls `body` on the event loop unless the call is over.
-    private func makeChunk(
-        of answer: ReadAnswer, after begun: [UInt8] = [],
-        _ body: @escaping @Sendable (Result<[UInt8], any Error>) -> Void
-    ) {
-        let result: Result<[UInt8], any Error>
-        do {
-            var chunk = begun
-            let end = Clock.nanoseconds + Self.turn
-            guard
-                try answer.fill(&chunk, until: LargeReads.chunkBytes, &diskReads, hasTime: { Clock.nanoseconds < end })
-            else {
-                return threads.submit { [self, chunk] _ in
-                    if !isOver.load(ordering: .relaxed) { makeChunk(of: answer, after: chunk, body) }
-                }
-            }
-            result = .success(chunk)
-        } catch {
-            result = .failure(error)
-        }
-        call.eventLoop.execute { body(result) }
-    }
-
-    /// Claims what `answer` takes. If there is no room, the read gives up its view, waits, and begins again.
-    private func hasMemory(for answer: ReadAnswer) -> Bool {
-        let bytes = reads.claimed(for: answer.neededBytes(inChunksOf: LargeReads.chunkBytes))
-        claim?.resize(to: bytes)
-        if claim == nil { claim = reads.memory.budget.take(bytes, for: call.connectionNumber) }
-        if claim != nil { return true }
-        self.answer = nil
-        call.eventLoop.execute { [self] in
-            if bytes <= RequestMemory.smallMessage, !call.isOverdrawn {
-                claim = reads.memory.budget.adopt(bytes, for: call.connectionNumber)
-                return prepare()
-            }
-            reads.admit(call, bytes: bytes) { [self] granted in
-                claim = granted
-                prepare()
-            }
-        }
-        return false
-    }
-
-    private func send(first chunk: [UInt8], of answer: ReadAnswer) {
-        do throws(EtcdError) { try confirm() } catch { return call.fail(Status(error)) }
-        guard answer.unwritten > 0 else {
-            // The call releases this read when it is answered, so there is nothing else to end.
-            self.answer = nil
-            return call.respond(chunk)
-        }
-        guard !isOver.load(ordering: .relaxed) else { return }
-        // Queued chunks are counted separately.
-        claim?.resize(to: reads.claimed(for: LargeReads.chunkBytes / 2 + answer.heldBytes))
-        release?.watch(on: call.eventLoop, link: call.followLink()) { [weak self] in
-            self?.giveUp()
-        }
-        call.beginReply(length: answer.length, source: self)
-        call.continueReply(chunk)
-        readNext()
-    }
-
-    private func readNext() {
-        guard !isReading, !isOver.load(ordering: .relaxed), let answer, let release else { return }
-        let step = release.nextStep(
-            isWritable: call.isWritable, bytes: answer.unwritten, on: call.eventLoop, move: answer.move
-        ) { [weak self] in
-            self?.readNext()
-        }
-        isReading = step != .wait
-        switch step {
-        case .wait: break
-        case .end: giveUp()
-        case .copy:
-            reads.copyChunk(by: answer.copy, on: call.eventLoop) { [self] error in
-                isReading = false
-                if let error { take(.failure(error), of: answer) } else { readNext() }
-            }
-        case .makeChunk:
-            threads.submit { [self] _ in makeChunk(of: answer) { [self] chunk in take(chunk, of: answer) } }
-        }
-    }
-
-    private func take(_ chunk: Result<[UInt8], any Error>, of answer: ReadAnswer) {
-        isReading = false
-        guard !isOver.load(ordering: .relaxed) else { return }
-        do {
-            let chunk = try chunk.get()
-            if answer.unwritten == 0 { end() }
-            release?.noteChunk()
-            call.continueReply(chunk)
-            readNext()
-        } catch {
-            end()
-            call.fail(Self.status(error))
-        }
-    }
-
-    private func giveUp() {
-        end()
-        call.fail(LargeReads.tooSlow)
-    }
-
-    private func end() {
-        isOver.store(true, ordering: .relaxed)
-        release.take()?.end()
-        answer = nil
-    }
-
-    private static func status(_ error: any Error) -> Status {
-        if let error = error as? EtcdError { return Status(error) }
-        return Status(.internal, "\(error)")
-    }
-
-    func received(_ message: [UInt8]) {}
-    func halfClosed() {}
-    func writable() { readNext() }
-    func cancelled(_ reason: CancelReason) { end() }
 }

@@ -25,7 +25,7 @@ final class RequestBatcher: @unchecked Sendable {
         var span: CallSpan?
         /// Gets the outcome in place of the call.
         var then: Reply?
-        /// The memory that is granted for a large response.
+        /// The memory that is reserved for its response.
         var response: SharedBudget.Claim?
     }
 
@@ -150,7 +150,11 @@ final class RequestBatcher: @unchecked Sendable {
     /// - Parameter watch: is visited first, so that its events are written together with the responses.
     func deliver(_ answers: [MemberLoop.Answer], durable: Int64, applied: Int64, visiting watch: WatchThread?) {
         let start = Clock.nanoseconds
+        // The next turn must not find the same room again while these are on their way.
+        let bytes = answers.reduce(0) { $0 + ((try? $1.reply.get().count) ?? 0) }
+        let underWay = bytes > ResponseMemory.connectionAllowance ? needs.large.memory.budget.adopt(bytes, for: 0) : nil
         eventLoop.execute { [self] in
+            defer { withExtendedLifetime(underWay) {} }
             watch?.visit()
             for answer in answers {
                 let waiting = calls.take(answer.ticket)
@@ -158,7 +162,7 @@ final class RequestBatcher: @unchecked Sendable {
                 defer { withExtendedLifetime(waiting.response) {} }
                 noteStages(of: answer, waiting, durable: durable, applied: applied)
                 if let chunked = answer.chunked {
-                    needs.large.send(chunked, to: waiting.call, claim: waiting.response)
+                    needs.large.send(chunked, to: waiting.call, reservation: waiting.response)
                     continue
                 }
                 if let then = waiting.then {

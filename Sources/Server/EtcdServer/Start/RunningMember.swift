@@ -219,8 +219,8 @@ final class RunningMember: @unchecked Sendable {
             readBatchEnded: { batchers[$0].flush() })
         parts = MemberThread.Parts(
             loop: MemberLoop(opened.core, configuration, now: Clock.milliseconds), log: threads.log,
-            backend: threads.backend, watch: watch, peers: peers, batchers: batchers, status: status, leaders: leaders,
-            disputes: disputes,
+            backend: threads.backend, watch: watch, peers: peers, batchers: batchers, large: large, status: status,
+            leaders: leaders, disputes: disputes,
             errands: ErrandRunner(
                 peers: peers, hashes: hashes, readers: pools.readers, walDirectory: opened.paths.wal, status: status,
                 logger: logger),

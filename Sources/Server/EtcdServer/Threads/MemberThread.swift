@@ -54,6 +54,7 @@ final class MemberThread: @unchecked Sendable {
         var watch: WatchThread
         var peers: PeerTransport
         var batchers: RequestBatchers
+        var large: LargeReads
         var status: MemberStatus
         var leaders: LeaderRequirement
         var disputes: DisputeRestriction
@@ -290,6 +291,7 @@ final class MemberThread: @unchecked Sendable {
     private func turn(since start: Int64, compacts: Bool = true) {
         let loop = loop
         let core = loop.core
+        core.applier.responseRoom = running.large.inlineRoom
         let dispatch = loop.advance()
         // Before any result of this turn becomes visible.
         running.status.readsAtOnce.store(dispatch.end == nil && core.readsAtOnce, ordering: .sequentiallyConsistent)
