@@ -38,11 +38,11 @@ extension MemberCore {
                 output.handovers.append((handover.token, nil))
                 return true
             }
-            // Raft gives up on a transfer after an election timeout, but a target that is connected may still be writing its vote.
-            // A transfer that a newer one has replaced is over.
+            // Raft gives up on a transfer after an election timeout, but a target that is connected may still be writing its vote,
+            // and one that has deposed this leader may win. A transfer that a newer one has replaced is over.
             let isOver =
                 transferee != handover.target
-                && (transferee != 0 || peerActiveSince(handover.target) == nil)
+                && (transferee != 0 || isLeader && peerActiveSince(handover.target) == nil)
             guard isOver || now >= handover.deadline else { return false }
             output.handovers.append((handover.token, .timeoutLeaderTransfer))
             return true
