@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness import settings
+from harness.api import Client, Failure
 from harness.certificates import Authority
 from harness.member import Member
 from harness.waiting import wait_until
@@ -84,16 +85,23 @@ def test_a_restore_needs_no_more_address_space_than_its_file(member_with, direct
     assert (restored / "member/snap/db").exists()
 
 
-def test_clients_have_as_many_descriptors_as_in_etcd(member_with):
-    member = member_with(settings.UNDER_TEST)
+@pytest.mark.parametrize("loops", [1, 64])
+def test_clients_get_the_descriptors_that_the_member_does_not_need(member_with, loops):
+    member = member_with(settings.UNDER_TEST, f"--event-loops={loops}")
     start(member, env=member.environment(), preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (2048, 2048)))
+    writer = Client(member.endpoint)
+    writer.call("KV.Put", key=b"k")
     host, port = member.endpoint.rsplit(":", 1)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    # All but etcd's 150, and a few for the harness.
-    clients = [socket.create_connection((host, int(port)), timeout=60) for _ in range(2048 - 150 - 8)]
-    clients[-1].sendall(b"GET /version HTTP/1.0\r\n\r\n")
-    assert b" 200 " in clients[-1].recv(100)
-    for client in clients:
+    clients = [socket.create_connection((host, int(port)), timeout=60) for _ in range(2048)]
+    # All but etcd's 150, those of the event loops, and a few for the harness.
+    last = clients[2048 - 150 - 3 * (loops + 1) - 8]
+    last.sendall(b"GET /version HTTP/1.1\r\nHost: etcd\r\n\r\n")
+    assert b" 200 " in last.recv(100)
+    # More than a segment of the WAL, so that files are opened.
+    for _ in range(80):
+        assert not isinstance(writer.call("KV.Put", key=b"k", value=bytes(1_000_000)), Failure)
+    for client in [writer, *clients]:
         client.close()
 
 

@@ -2,7 +2,7 @@ import Synchronization
 
 /// The connections that share one limit of file descriptors, and the places that listeners have reserved for more.
 package final class ConnectionCount: Sendable {
-    /// Those of clients, and those between members beyond their reserve.
+    /// Those of clients, and all loans.
     package static let ofProcess = ConnectionCount()
 
     package let open = Atomic(0)
@@ -10,7 +10,7 @@ package final class ConnectionCount: Sendable {
     package init() {}
 }
 
-/// Connections between members. A few have descriptors of their own, and further ones borrow what clients leave.
+/// Descriptors that are borrowed from the share of clients, beyond a reserve: for connections between members, and for event loops.
 ///
 /// Used by one thread at a time.
 package final class DescriptorLoan {
@@ -27,10 +27,10 @@ package final class DescriptorLoan {
 
     deinit { resize(to: 0) }
 
-    /// Returns whether there are descriptors for so many `connections`.
+    /// Returns whether there are so many `descriptors`.
     @discardableResult
-    package func resize(to connections: Int) -> Bool {
-        let more = max(0, connections - reserve) - borrowed
+    package func resize(to descriptors: Int) -> Bool {
+        let more = max(0, descriptors - reserve) - borrowed
         guard count.open.add(more, ordering: .relaxed).newValue <= limit || more <= 0 else {
             count.open.subtract(more, ordering: .relaxed)
             return false

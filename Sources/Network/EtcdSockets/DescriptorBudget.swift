@@ -5,8 +5,14 @@ import Glibc
 public struct DescriptorBudget: Equatable, Sendable {
     /// The descriptors that are not for clients but for files, listeners and other members. etcd reserves as many.
     private static let reserved = 150
-    /// How many of them connections to the peer port may take. Each member has a handful.
-    package static let reservedForPeers = 75
+    /// How many of them connections to the peer port may take without borrowing. Each member has a handful.
+    package static let reservedForPeers = 48
+    /// The same for the requests to one member.
+    package static let reservedForRequests = 4
+    /// Its selector, and what wakes that. They come out of the clients' share, since there may be more than the whole reserve.
+    package static let perEventLoop = 3
+    /// The limit of connections to the peer port with the usual descriptors.
+    private static let usualPeers = 75
     /// The limit of connections to the peer port. A follower of upstream etcd opens one for each renewal that it forwards.
     private static let maximumPeers = 16_384
     /// The peer port may also borrow an eighth of the descriptors beyond these, while clients do not use them.
@@ -20,7 +26,7 @@ public struct DescriptorBudget: Equatable, Sendable {
     /// The shares of a total of `descriptors`.
     public init(descriptors: Int) {
         peers = min(
-            Self.maximumPeers, Self.reservedForPeers + (max(descriptors, Self.usualLimit) - Self.usualLimit) / 8)
+            Self.maximumPeers, Self.usualPeers + (max(descriptors, Self.usualLimit) - Self.usualLimit) / 8)
         clients = max(descriptors / 2, descriptors - Self.reserved)
     }
 

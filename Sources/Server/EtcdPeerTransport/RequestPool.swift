@@ -22,7 +22,7 @@ final class RequestPool: @unchecked Sendable {
     private let dialer: Dialer
     private let limit: Int
     private var connections: [ObjectIdentifier: RequestConnection] = [:]
-    private let descriptors = DescriptorLoan(reserve: DescriptorBudget.reservedForPeers / 2)
+    private let descriptors = DescriptorLoan(reserve: DescriptorBudget.reservedForRequests)
     /// The one that was used last comes last and is taken first, so that those which are too many time out.
     private var idle: [RequestConnection] = []
     /// A queue for each path, none of them empty. They take turns, so that no crowd of other requests holds up a renewal.

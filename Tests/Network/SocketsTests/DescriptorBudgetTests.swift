@@ -7,7 +7,7 @@ import Testing
         arguments: [1024, 4096, 65_536, 1_048_576, Int.max])
     func shares(descriptors: Int) {
         let budget = DescriptorBudget(descriptors: descriptors)
-        #expect(descriptors - budget.clients - DescriptorBudget.reservedForPeers == 75)
+        #expect(descriptors - budget.clients == 150)
         #expect(budget.peers >= 75 && budget.peers <= 16_384)
     }
 

@@ -13,6 +13,7 @@ import EtcdPeerTransport
 import EtcdRPC
 import EtcdRepair
 import EtcdSnapshotTransfer
+import EtcdSockets
 import EtcdThreads
 import EtcdTracing
 import EtcdWatch
@@ -32,6 +33,7 @@ final class RunningMember: @unchecked Sendable {
     private let group: MultiThreadedEventLoopGroup
     /// The peers' own event loop: those of the clients read the store, and may wait for its file.
     private let peerGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    private let loopDescriptors = DescriptorLoan(reserve: 0, limit: .max)
     private var standIn: RepeatedTask?
     private let pools: ThreadPools
     private let hashes: HashStore
@@ -141,6 +143,7 @@ final class RunningMember: @unchecked Sendable {
         self.logger = logger
         group = shared ?? configuration.makeEventLoops()
         ownsGroup = shared == nil
+        loopDescriptors.resize(to: DescriptorBudget.perEventLoop * (Array(group.makeIterator()).count + 1))
         pools = ThreadPools(bcryptCost: configuration.auth.bcryptCost)
         audit = prepared.audit
         let (observation, metrics) = (prepared.observation, prepared.observation.metrics)
