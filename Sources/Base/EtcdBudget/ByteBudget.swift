@@ -24,7 +24,31 @@ package struct ByteBudget: Sendable {
     private struct Lane {
         let connection: UInt64
         let isModest: Bool
-        var claims: [(ticket: Ticket, bytes: Int)]
+        /// By rising tickets. Cancelled ones have no bytes, and stay a while so that a crowd can leave quickly. The first is never one.
+        var claims: ArraySlice<(ticket: Ticket, bytes: Int?)>
+        var cancelled = 0
+
+        var firstBytes: Int { claims.first?.bytes ?? 0 }
+
+        /// Where the claim `ticket` waits.
+        func index(of ticket: Ticket) -> Int? {
+            var (low, high) = (claims.startIndex, claims.endIndex)
+            while low < high {
+                let middle = (low + high) / 2
+                if claims[middle].ticket < ticket { low = middle + 1 } else { high = middle }
+            }
+            return low < claims.endIndex && claims[low].ticket == ticket && claims[low].bytes != nil ? low : nil
+        }
+
+        mutating func remove(at index: Int) {
+            claims[index].bytes = nil
+            cancelled += 1
+            while let first = claims.first, first.bytes == nil {
+                claims.removeFirst()
+                cancelled -= 1
+            }
+            if cancelled > claims.count / 2 { (claims, cancelled) = (claims.filter { $0.bytes != nil }[...], 0) }
+        }
     }
 
     /// How many shares the budget has.
@@ -117,14 +141,11 @@ package struct ByteBudget: Sendable {
 
     /// Takes a claim out of the queue. False if it has been granted.
     package mutating func cancel(_ ticket: Ticket, of connection: UInt64, user: UInt64) -> Bool {
-        guard
-            let lane = lanes[user]?.firstIndex(where: {
-                $0.connection == connection && $0.claims.contains { $0.ticket == ticket }
-            }),
-            let index = lanes[user]?[lane].claims.firstIndex(where: { $0.ticket == ticket })
+        guard let lane = lanes[user]?.firstIndex(where: { $0.connection == connection && $0.index(of: ticket) != nil }),
+            let index = lanes[user]?[lane].index(of: ticket)
         else { return false }
         waiting -= 1
-        lanes[user]?[lane].claims.remove(at: index)
+        lanes[user]?[lane].remove(at: index)
         if lanes[user]?[lane].claims.isEmpty == true { lanes[user]?.remove(at: lane) }
         if lanes[user]?.isEmpty == true {
             lanes[user] = nil
@@ -171,10 +192,11 @@ package struct ByteBudget: Sendable {
         for turn in users.indices {
             let user = users[turn]
             guard
-                let index = lanes[user]?.firstIndex(where: { hasRoom(for: $0.connection, bytes: $0.claims[0].bytes) }),
+                let index = lanes[user]?.firstIndex(where: { hasRoom(for: $0.connection, bytes: $0.firstBytes) }),
                 var lane = lanes[user]?.remove(at: index)
             else { continue }
-            let claim = lane.claims.removeFirst()
+            let claim = (ticket: lane.claims[lane.claims.startIndex].ticket, bytes: lane.firstBytes)
+            lane.remove(at: lane.claims.startIndex)
             if !lane.claims.isEmpty { lanes[user]?.append(lane) }
             users.remove(at: turn)
             if lanes[user]?.isEmpty == true { lanes[user] = nil } else { users.append(user) }

@@ -1,14 +1,14 @@
 import EtcdMVCC
 
-/// Gets a chunked read off its view once a compaction frees pages of that, or the client is slow. The file would grow towards its
-/// quota instead, for as long as the client takes.
+/// Gets a chunked read off its view once a compaction frees pages of that, or it has to wait. The file would grow towards its quota
+/// instead, and committed writes would stay in memory, for as long as the client takes.
 ///
 /// The read goes on in the newest view. If that lacks its revision, the rest of its response is first copied into memory, as etcd
 /// always does. A read that finds no room for that ends: by a timeout, or before it would cause NOSPACE.
 package struct HeldView {
     package enum Step { case makeChunk, copy, wait, end }
 
-    /// How long ``Step/wait`` lasts at most: well within the time for which a compaction waits for a reader.
+    /// How long ``Step/wait`` lasts, except in a crowd: well within the time for which a compaction waits for a reader.
     package static let waitMilliseconds: Int64 = 100
     /// A read that keeps freed pages ends if the file grows this near to the quota: over a second of the largest clusters' writes.
     package static let quotaMargin = 64 << 20
@@ -50,7 +50,7 @@ package struct HeldView {
     package mutating func nextStep(newest: StoreView, isWritable: Bool, bytes: Int, move: (StoreView) -> Bool) -> Step {
         copy?.bytes = bytes
         let keepsFreedPages = newest.compactedRevision > compactedRevision
-        if isOverdue || keepsFreedPages {
+        if !isWritable || isOverdue || keepsFreedPages {
             if move(newest) {
                 hold(newest)
             } else if let claim = copy ?? copies.take(bytes) {

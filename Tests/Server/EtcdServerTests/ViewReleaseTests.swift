@@ -23,10 +23,10 @@ import Testing
 
         deinit { release.end() }
 
-        func poll(_ bytes: Int, _ loop: EmbeddedEventLoop) {
+        func poll(_ bytes: Int) {
             if outcome == "fails" { return release.end() }
             while true {
-                switch release.nextStep(isWritable: false, bytes: bytes, on: loop, move: { _ in canMove }, resume: {}) {
+                switch release.nextStep(isWritable: false, bytes: bytes, move: { _ in canMove }, resume: {}) {
                 case .copy: (outcome, canMove) = ("copies", true)
                 case .end: return outcome = "fails"
                 case .wait, .makeChunk: return
@@ -54,7 +54,7 @@ import Testing
         while minutes < 30, reader.outcome != "fails" {
             loop.advanceTime(by: .minutes(1))
             minutes += 1
-            reader.poll(bytes, loop)
+            reader.poll(bytes)
         }
         #expect("\(reader.outcome) at \(minutes)" == outcome)
     }
@@ -65,10 +65,25 @@ import Testing
         try store.compact(at: 1)
         store.publish()
         for outcomes in ["copies copies copies waits", "fails fails fails copies"] {
-            for reader in readers { reader.poll(340_000, loop) }
+            for reader in readers { reader.poll(340_000) }
             #expect(readers.map(\.outcome).joined(separator: " ") == outcomes && reads.memory.budget.used == 0)
             loop.advanceTime(by: .minutes(1))
         }
+    }
+
+    @Test func aCrowdThatWaitsIsResumedInTurns() {
+        final class Count: @unchecked Sendable { var value = 0 }
+        let (loop, reads, resumed) = (EmbeddedEventLoop(), reads(), Count())
+        let readers = (0..<5_000).map { _ in Reader(reads, loop) }
+        for reader in readers {
+            _ = reader.release.nextStep(
+                isWritable: false, bytes: 1, move: { _ in true }, resume: { resumed.value += 1 })
+        }
+        let counts = (0..<3).map { _ in
+            loop.advanceTime(by: .milliseconds(HeldView.waitMilliseconds))
+            return resumed.value
+        }
+        #expect(counts == [2_048, 4_096, readers.count])
     }
 
     /// Its revision is compacted, and the file grows by a megabyte in each step.
@@ -82,7 +97,7 @@ import Testing
         try store.compact(at: 1)
         while true {
             store.publish()
-            reader.poll(bytes, loop)
+            reader.poll(bytes)
             if reader.outcome != "waits" || store.backend.fileSize >= 9 << 20 { break }
             store.begin()
             for key in UInt8(1)...64 { store.put(key: [key], value: [UInt8](repeating: 1, count: 16_200), lease: 0) }

@@ -31,7 +31,7 @@ import Testing
             var untaken: [ReceivedMessages] = []
             two.log.change { swap(&untaken, &$0.untaken) }
             for part in untaken { part.taken() }
-            return contents.received.count == 6_001
+            return numbers(in: contents.received).count == 6_000
         }
         #expect(numbers(in: seen.received) == Array(0..<6_000))
         #expect(try #require(seen.received.firstIndex(of: peerHeartbeat(1, 2))) < 300)

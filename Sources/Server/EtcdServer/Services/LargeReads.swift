@@ -4,6 +4,7 @@ import EtcdMVCC
 import EtcdRPC
 import NIOCore
 import NIOPosix
+import Synchronization
 
 /// Reads whose responses may be large. The responses are made on the readers' threads, chunk by chunk as clients take
 /// them. A read holds a view of the store only while it has its memory, and only for a limited time.
@@ -24,6 +25,7 @@ final class LargeReads: Sendable {
     let publisher: StorePublisher
     /// The member's; 0 or less for none.
     let quota: Int
+    private let sweeps = Mutex<[ObjectIdentifier: ViewSweep]>([:])
 
     init(
         readers: NIOThreadPool, diskReaders: NIOThreadPool, memory: ResponseMemory, publisher: StorePublisher,
@@ -36,6 +38,14 @@ final class LargeReads: Sendable {
         reservations = SharedBudget(limit: memory.limit / 2)
         copies = CopyMemory(limit: memory.limit)
         self.publisher = publisher
+    }
+
+    func sweep(of eventLoop: any EventLoop) -> ViewSweep {
+        sweeps.withLock { sweeps in
+            let sweep = sweeps[ObjectIdentifier(eventLoop)] ?? ViewSweep(eventLoop)
+            sweeps[ObjectIdentifier(eventLoop)] = sweep
+            return sweep
+        }
     }
 
     /// An uncached list keeps its thread waiting for the disk, so such lists wait only for each other.

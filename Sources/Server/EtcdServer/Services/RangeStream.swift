@@ -99,7 +99,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         guard !isReading, !isOver, let claim, let release else { return }
         if let range, range.isPrepared {
             let step = release.nextStep(
-                isWritable: call.isWritable, bytes: range.unwrittenBytes, on: call.eventLoop, move: range.move
+                isWritable: call.isWritable, bytes: range.unwrittenBytes, move: range.move
             ) { [weak self] in
                 self?.readNext()
             }

@@ -164,8 +164,7 @@ final class UnaryRead: StreamHandler, @unchecked Sendable {
     private func readNext() {
         guard !isReading, !isOver.load(ordering: .relaxed), let answer, let release else { return }
         let step = release.nextStep(
-            isWritable: hasBegunReply ? call.isWritable : claim != nil, bytes: answer.unwritten, on: call.eventLoop,
-            move: answer.move
+            isWritable: hasBegunReply ? call.isWritable : claim != nil, bytes: answer.unwritten, move: answer.move
         ) { [weak self] in
             self?.readNext()
         }

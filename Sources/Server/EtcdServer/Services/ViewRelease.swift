@@ -3,48 +3,100 @@ import EtcdMVCC
 import EtcdRPC
 import NIOCore
 
-/// Runs the timers of a ``HeldView``. Confined to the call's event loop from the first chunk on.
+/// Gives a ``HeldView`` its timeouts, and another step after each wait. Confined to the call's event loop once it is watched.
 final class ViewRelease: @unchecked Sendable {
-    private let publisher: StorePublisher
+    private struct Watch {
+        let eventLoop: any EventLoop
+        var link: LinkProgress?
+        let tooSlow: @Sendable () -> Void
+        /// When the timeouts for the whole response and for a chunk began.
+        var began: (whole: NIODeadline, chunk: NIODeadline)
+    }
+
+    private let reads: LargeReads
     private var held: HeldView?
-    private var isWaiting = false
-    private var timeout: ResponseTimeout?
-    private var link: LinkProgress?
+    private var watched: Watch?
+    private var resume: (@Sendable () -> Void)?
 
     init(_ view: StoreView, _ reads: LargeReads) {
-        (publisher, held) = (reads.publisher, HeldView(view, copies: reads.copies, quota: reads.quota))
+        (self.reads, held) = (reads, HeldView(view, copies: reads.copies, quota: reads.quota))
     }
+
+    var hasEnded: Bool { held == nil }
 
     /// Starts the timeouts, which run until ``end()``.
     func watch(on eventLoop: any EventLoop, link: LinkProgress?, tooSlow: @escaping @Sendable () -> Void) {
-        self.link = link
-        timeout = ResponseTimeout(eventLoop, LargeReads.timeouts, link: link) { [weak self] in
-            guard let self, let ends = held?.timeOut() else { return }
-            if ends { return tooSlow() }
-            _ = self.link?.check()
-            watch(on: eventLoop, link: self.link, tooSlow: tooSlow)
-        }
+        watched = Watch(eventLoop: eventLoop, link: link, tooSlow: tooSlow, began: (eventLoop.now, eventLoop.now))
+        reads.sweep(of: eventLoop).add(self)
     }
 
-    func noteChunk() { timeout?.note() }
-
-    func end() {
-        timeout.take()?.end()
-        (link, held) = (nil, nil)
+    func noteChunk() {
+        guard let now = watched?.eventLoop.now else { return }
+        watched?.began.chunk = now
+        _ = watched?.link?.check()
     }
+
+    func end() { (watched, held, resume) = (nil, nil, nil) }
 
     /// After a wait, `resume` is called.
     func nextStep(
-        isWritable: Bool, bytes: Int, on eventLoop: any EventLoop, move: (StoreView) -> Bool,
-        resume: @escaping @Sendable () -> Void
+        isWritable: Bool, bytes: Int, move: (StoreView) -> Bool, resume: @escaping @Sendable () -> Void
     ) -> HeldView.Step {
-        let step = held?.nextStep(newest: publisher.latest(), isWritable: isWritable, bytes: bytes, move: move) ?? .end
-        if step == .wait, !exchange(&isWaiting, with: true) {
-            eventLoop.scheduleTask(in: .milliseconds(HeldView.waitMilliseconds)) { [weak self] in
-                self?.isWaiting = false
-                resume()
+        let newest = reads.publisher.latest()
+        let step = held?.nextStep(newest: newest, isWritable: isWritable, bytes: bytes, move: move) ?? .end
+        self.resume = step == .wait ? resume : nil
+        return step
+    }
+
+    fileprivate func visit(now: NIODeadline) {
+        guard let began = watched?.began else { return }
+        let isTooLong = LargeReads.timeouts.whole.map { now >= began.whole + $0 } ?? false
+        if isTooLong || now >= began.chunk + LargeReads.timeouts.chunk {
+            let hasMoved = watched?.link?.check() == true
+            watched?.began.chunk = now
+            if isTooLong || !hasMoved {
+                watched?.began.whole = now
+                if held?.timeOut() == true, let ended = watched.take() { return ended.tooSlow() }
             }
         }
-        return step
+        resume.take()?()
+    }
+}
+
+/// Visits the ``ViewRelease``s of one event loop in turn. With a timer each, a crowd of them would keep the loop from its other calls.
+final class ViewSweep: @unchecked Sendable {
+    private struct Entry { weak var release: ViewRelease? }
+
+    /// A few milliseconds of work.
+    private static let visitsPerTick = 2_048
+
+    private let eventLoop: any EventLoop
+    private var entries = CircularBuffer<Entry>()
+    private var isScheduled = false
+
+    init(_ eventLoop: any EventLoop) { self.eventLoop = eventLoop }
+
+    fileprivate func add(_ release: ViewRelease) {
+        entries.append(Entry(release: release))
+        schedule()
+    }
+
+    private func schedule() {
+        guard !entries.isEmpty, !exchange(&isScheduled, with: true) else { return }
+        eventLoop.scheduleTask(in: .milliseconds(HeldView.waitMilliseconds)) { [self] in tick() }
+    }
+
+    private func tick() {
+        let now = eventLoop.now
+        var (left, visits) = (entries.count, 0)
+        while left > 0, visits < Self.visitsPerTick, let entry = entries.popFirst() {
+            left -= 1
+            guard let release = entry.release, !release.hasEnded else { continue }
+            visits += 1
+            entries.append(entry)
+            release.visit(now: now)
+        }
+        isScheduled = false
+        schedule()
     }
 }
