@@ -284,6 +284,30 @@ def test_lists_whose_beginning_is_cached_hold_up_no_other(cold, method, fields):
     assert not any(isinstance(one.result(), Failure) for one in lists)
 
 
+@pytest.mark.parametrize("size", [100, 2000, 3000, 20_000])
+def test_a_read_of_few_pairs_asks_the_disk_about_once_for_each(directory, size):
+    cluster = Cluster(directory, [OURS])
+    with slow_reads.mounted(directory / "disk") as disk, contextlib.closing(cluster):
+        member, numbers = cluster.members[0], random.Random(1).sample(range(2000), 2000)
+        member.data_dir = directory / "disk/data"
+        member.options["wal-dir"] = str(directory / "wal")
+        cluster.start()
+        for first in range(0, len(numbers), 50):
+            member.ask("KV.Txn", success=[
+                {"request_put": {"key": b"k/%04d" % number, "value": bytes(size)}} for number in numbers[first:first + 50]])
+        # Now it has nothing but the file.
+        member.stop()
+        member.start()
+        for fields in ({}, {"range_end": b"k0", "limit": 1}):
+            slow_reads.uncache(member.process.pid, member.data_dir / "member/snap/db")
+            disk.slow_down(0, 0)
+            before = disk.reads
+            for number in range(0, 2000, 20):
+                assert len(member.ask("KV.Range", key=b"k/%04d" % number, **fields).kvs) == 1
+            # The rest is for branches and checksums.
+            assert 0 < disk.reads - before < 2 * 100, fields
+
+
 @pytest.mark.parametrize("receiver", ["client", "member"])
 def test_a_snapshot_reads_an_aged_file_in_large_pieces(directory, receiver):
     cluster = Cluster(directory, [OURS], snapshot_count=20, snapshot_catchup_entries=1)

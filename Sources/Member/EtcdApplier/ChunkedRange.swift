@@ -325,7 +325,7 @@ package final class ChunkedRange: @unchecked Sendable {
             }
         } else {
             do throws(StoreError) {
-                try view.scan(from: writtenTo, to: end, revision: revision) { pair in
+                try view.scan(from: writtenTo, to: end, revision: revision, limit: unwritten) { pair in
                     let size = WireSize.alwaysBytes(2, pair.encoded.count)
                     guard take(size, chunk.bytes.count, limit) else {
                         next = [UInt8](pair.key)

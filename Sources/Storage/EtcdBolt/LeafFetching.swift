@@ -34,9 +34,12 @@ package struct LeafFetching {
         return id < space.pageCount ? id : nil
     }
 
+    /// An element's header, a revision as its key, and the page's header take less than this.
+    private static let besideValue = 64
+
     /// Begins to read a leaf that has a value of `bytes`, without waiting. Below 16 pages such values come in pairs (`Node.cuts`).
     package func begin(_ leaf: UInt64, withValueOf bytes: Int) {
-        let count = bytes < 16 * space.pageSize ? 2 * bytes : bytes
+        let count = (bytes < 16 * space.pageSize ? 2 : 1) * (bytes + Self.besideValue)
         space.mapping.willRead(space.bytes((count / space.pageSize + 1) * space.pageSize, from: leaf))
     }
 

@@ -25,9 +25,6 @@ struct KeyRange {
 
 /// Answers ranges from one version of the index and the backend.
 struct RangeReader {
-    /// A longer value takes several page faults, unless it is fetched.
-    private static let pageBytes = 4_096
-
     let index: IndexReader
     let backend: BackendView
     /// The newest revision that the version shows.
@@ -51,7 +48,8 @@ struct RangeReader {
             guard let (key, state) = index.entry(of: range.start, at: revision) else { return 0 }
             var place = RevisionPlace()
             if countOnly { return 1 }
-            if state.storedCount > Self.pageBytes, backend.isCold, !backend.isCached(state.revisionKey) {
+            // A leaf of several pages would take a page fault for each.
+            if backend.isCold, !backend.isCached(state.revisionKey) {
                 backend.fetch([(state.revisionKey, state.storedCount)])
             }
             _ = try self.visit(key, state, near: &place) {
@@ -99,11 +97,13 @@ struct RangeReader {
         return index.count(from: range.start, to: range.bound, at: revision)
     }
 
-    /// Visits the key-values of the range in key order until `visit` returns false.
-    func scan(_ range: KeyRange, at requested: Int64, visit: (RawKeyValue) -> Bool) throws(StoreError) {
+    /// Visits up to `limit` key-values of the range in key order until `visit` returns false.
+    func scan(_ range: KeyRange, at requested: Int64, limit: Int = .max, visit: (RawKeyValue) -> Bool)
+        throws(StoreError)
+    {
         let revision = try revision(for: requested)
         if range.isEmpty { return }
-        _ = try walk(range, at: revision, limit: .max, visit)
+        _ = try walk(range, at: revision, limit: limit, visit)
     }
 
     /// Visits up to `limit` key-values until `visit` returns false. Returns how many keys it has met, which is one above the

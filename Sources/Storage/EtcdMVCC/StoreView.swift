@@ -77,9 +77,16 @@ public final class StoreView: Sendable {
     public func scan(
         from key: [UInt8], to end: [UInt8], revision: Int64, visit: (RawKeyValue) -> Bool
     ) throws(StoreError) {
+        try scan(from: key, to: end, revision: revision, limit: .max, visit: visit)
+    }
+
+    /// The same for up to `limit` of them. Values are read ahead in groups, so stopping in `visit` would read more from the disk.
+    package func scan(
+        from key: [UInt8], to end: [UInt8], revision: Int64, limit: Int, visit: (RawKeyValue) -> Bool
+    ) throws(StoreError) {
         let reader = self.reader
         try withRange(key, end) { (range) throws(StoreError) in
-            try reader.scan(range, at: revision, visit: visit)
+            try reader.scan(range, at: revision, limit: limit, visit: visit)
         }
     }
 
