@@ -8,7 +8,7 @@ public struct DescriptorBudget: Equatable, Sendable {
     /// How many of them connections to the peer port may take without borrowing. Each member has a handful.
     package static let reservedForPeers = 48
     /// The same for the requests to one member.
-    package static let reservedForRequests = 4
+    package static let reservedForRequests = 16
     /// Its selector, and what wakes that. They come out of the clients' share, since there may be more than the whole reserve.
     package static let perEventLoop = 3
     /// The limit of connections to the peer port with the usual descriptors.
