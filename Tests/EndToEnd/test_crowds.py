@@ -13,7 +13,7 @@ from harness.waiting import wait_until
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Benchmarks"))
 
-from attacks import DATA, END_HEADERS, HEADERS, PREFACE, PUT, SETTINGS, frame, head  # noqa: E402
+from attacks import DATA, END_HEADERS, END_STREAM, HEADERS, PREFACE, PUT, RANGE, SETTINGS, WINDOW_UPDATE, frame, head  # noqa: E402
 
 pytestmark = pytest.mark.ours_only
 
@@ -104,6 +104,30 @@ def test_writes_that_all_return_much_wait_for_memory_after_they_are_applied(memb
         response = calls.pop(0).result()
         large, small = response.responses[1].response_range.kvs
         assert (len(large.value), small.mod_revision) == (900_000, response.header.revision)
+    client.close()
+
+
+def test_reads_at_a_revision_that_wait_for_memory_outlast_its_compaction(member_with):
+    member = member_with(None).start()
+    client = Client(member.endpoint)
+    revision = client.call("KV.Put", key=b"listed/large", value=bytes(600_000)).header.revision
+    request = api().messages.RangeRequest(**LIST, revision=revision, serializable=True).SerializeToString()
+    message, streams = b"\0" + len(request).to_bytes(4, "big") + request, range(1, 1400, 2)
+    with socket.create_connection(("127.0.0.1", member.port), timeout=60) as paused, paused.makefile("rb") as frames:
+        paused.sendall(PREFACE + frame(SETTINGS, 0, 0) + b"".join(
+            frame(HEADERS, END_HEADERS, stream, head(RANGE)) + frame(DATA, END_STREAM, stream, message) for stream in streams))
+        url = f"http://{member.endpoint}"
+        wait_until(lambda: metrics.scrape(url)["etcd_mvcc_range_total"].value() >= len(streams), "all reads to be prepared")
+        client.call("KV.Compact", revision=client.call("KV.Put", key=b"listed/large").header.revision)
+        widest = (1 << 30).to_bytes(4, "big")
+        paused.sendall(frame(SETTINGS, 0, 0, b"\0\4" + widest) + frame(WINDOW_UPDATE, 0, 0, widest))
+        received, ended = Counter(), 0
+        while ended < len(streams):
+            header = frames.read(9)
+            payload = frames.read(int.from_bytes(header[:3], "big"))
+            received[header[5:]] += len(payload) * (header[3] == DATA)
+            ended += header[3] == HEADERS and header[4] & END_STREAM
+    assert sum(count > 600_000 for count in received.values()) == len(streams)
     client.close()
 
 

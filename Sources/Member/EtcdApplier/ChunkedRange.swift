@@ -110,6 +110,9 @@ package final class ChunkedRange: @unchecked Sendable {
             + fields.bytes.count
     }
 
+    /// Whether the request has named its revision, which a compaction may remove.
+    var namesRevision: Bool { request.revision > 0 }
+
     /// How many pairs are neither written nor copied yet, once ``prepare()`` has returned true.
     var unwrittenPairs: Int { candidates.map { $0.count - nextCandidate } ?? unwritten }
 

@@ -70,6 +70,9 @@ package final class ReadAnswer: @unchecked Sendable {
     /// Bytes of memory that the response holds besides its view.
     package var heldBytes: Int { ranges.reduce(builtBytes) { $0 + $1.heldBytes } }
 
+    /// What it holds at most while it waits, if it names a revision and so cannot be made again later.
+    package var bytesToKeepRevision: Int? { ranges.contains(where: \.namesRevision) ? mostHeldBytes : nil }
+
     /// The memory that the response takes while it is written in chunks of `limit` bytes, as far as it is measured.
     package func neededBytes(inChunksOf limit: Int) -> Int {
         let chunk = max(limit, longestPair)

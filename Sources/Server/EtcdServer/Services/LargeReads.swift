@@ -7,7 +7,7 @@ import NIOPosix
 import Synchronization
 
 /// Reads whose responses may be large. The responses are made on the readers' threads, chunk by chunk as clients take
-/// them. A read holds a view of the store only while it has its memory, and only for a limited time.
+/// them. A read holds a view of the store only for a limited time, and without its memory only if it could not begin again.
 final class LargeReads: Sendable {
     /// The memory for responses that clients have not read yet, over all connections.
     static let memoryLimit = 512 << 20
@@ -17,8 +17,8 @@ final class LargeReads: Sendable {
     static let timeouts = ResponseTimeout.Limits(chunk: .seconds(60), whole: .minutes(10))
 
     let memory: ResponseMemory
-    /// What writes reserve for their responses before they are proposed. It is apart from `memory`, so that no read waits for the log.
-    private let reservations: SharedBudget
+    /// What responses hold until they get `memory`. Writes reserve it before they are proposed, so that no read waits for the log.
+    let reservations: SharedBudget
     let copies: CopyMemory
     let readers: NIOThreadPool
     private let diskReaders: NIOThreadPool

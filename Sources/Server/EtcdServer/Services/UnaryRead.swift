@@ -17,8 +17,9 @@ final class UnaryRead: StreamHandler, @unchecked Sendable {
     private var diskReads: DiskReads
     private var threads: NIOThreadPool { reads.threads(for: diskReads) }
     private var claim: SharedBudget.Claim?
-    private var followsWrite = false
-    /// Covers what a write's response holds until it has its claim.
+    /// Whether the response cannot be made again: it follows a write, or a compaction may remove its revision.
+    private var waitsWithView = false
+    /// Covers what such a response holds until it has its claim.
     private var reservation: SharedBudget.Claim?
     private let confirm: @Sendable () throws(EtcdError) -> Void
     private let observe: @Sendable (LargeReads.Outcome) -> Void
@@ -46,7 +47,7 @@ final class UnaryRead: StreamHandler, @unchecked Sendable {
     }
 
     func beginAfterWrite(_ reservation: SharedBudget.Claim?) {
-        (followsWrite, self.reservation) = (true, reservation)
+        (waitsWithView, self.reservation) = (true, reservation)
         begin()
     }
 
@@ -70,10 +71,15 @@ final class UnaryRead: StreamHandler, @unchecked Sendable {
                 }
                 self.answer = answer
                 let isPrepared = try answer.prepare(&diskReads, newest: reads.publisher.latest())
-                guard followsWrite && !isPrepared || hasMemory(for: answer) else { return }
+                let hasMemory = claimMemory(for: answer)
+                guard hasMemory || waitsWithView else {
+                    self.answer = nil
+                    return awaitMemory(for: answer)
+                }
                 // Other reads have their turn between two steps.
                 guard isPrepared else { return prepare() }
                 observe(LargeReads.Outcome(start: started, answer: .success(answer)))
+                guard hasMemory else { return awaitMemory(for: answer) }
                 makeChunk(of: answer) { [self] first in
                     switch first {
                     case .success(let first): send(first: first, of: answer)
@@ -110,30 +116,40 @@ final class UnaryRead: StreamHandler, @unchecked Sendable {
         call.eventLoop.execute { body(result) }
     }
 
-    /// Claims what `answer` takes. If there is no room, a read gives up its view, waits, and begins again.
-    private func hasMemory(for answer: ReadAnswer) -> Bool {
-        let bytes = reads.claimed(for: answer.neededBytes(inChunksOf: LargeReads.chunkBytes))
+    private func neededBytes(for answer: ReadAnswer) -> Int {
+        reads.claimed(for: answer.neededBytes(inChunksOf: LargeReads.chunkBytes))
+    }
+
+    /// Claims what `answer` takes, if there is room.
+    private func claimMemory(for answer: ReadAnswer) -> Bool {
+        let bytes = neededBytes(for: answer)
         claim?.resize(to: bytes)
         if claim == nil { claim = reads.memory.budget.take(bytes, for: call.connectionNumber) }
         if claim != nil {
             reservation = nil
-            return true
+        } else if !waitsWithView, let held = answer.bytesToKeepRevision {
+            reservation = reads.reservations.take(held, for: call.connectionNumber)
+            waitsWithView = reservation != nil
         }
-        if !followsWrite { self.answer = nil }
+        return claim != nil
+    }
+
+    /// A read that has given up its view begins again afterwards.
+    private func awaitMemory(for answer: ReadAnswer) {
+        let bytes = neededBytes(for: answer)
         call.eventLoop.execute { [self] in
             if bytes <= RequestMemory.smallMessage, !call.isOverdrawn {
                 return proceed(with: reads.memory.budget.adopt(bytes, for: call.connectionNumber))
             }
-            if followsWrite { watchView() }
+            if waitsWithView { watchView() }
             reads.admit(call, bytes: bytes, proceed)
-            if followsWrite { readNext() }
+            if waitsWithView { readNext() }
         }
-        return false
     }
 
     private func proceed(with granted: SharedBudget.Claim) {
         (claim, reservation) = (granted, nil)
-        if followsWrite { readNext() } else { prepare() }
+        if waitsWithView { readNext() } else { prepare() }
     }
 
     /// From here on, the read moves to newer views or ends rather than keep its own for long.
