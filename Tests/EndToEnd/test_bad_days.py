@@ -15,8 +15,10 @@ from days.result import Calls, Result  # noqa: E402
 from days.verdict import worse  # noqa: E402
 
 SKIPPED = 77
-# Days that etcd gets through with time to spare, so that a busy machine changes no count.
-SEEDS = {"slow quorum": 45, "stalls": 383, "pauses": 14, "far apart": 58, "locks": 77, "lists": 82, "large puts": 32}
+# Days that ours gets through with time to spare, so that a busy machine changes no count.
+SEEDS = {
+    "slow quorum": 45, "stalls": 383, "pauses": 14, "far apart": 58, "locks": 77, "lists": 82, "large puts": 32,
+    "closed port": 67}
 IN_SOAK = ("pauses", "locks", "lists")
 
 
