@@ -95,7 +95,7 @@ final class SimulatedNetwork {
         let link = link(from, to)
         if let last = streams[link].unposted.lastIndex(where: { $0.type == message.type }) {
             var room = Self.pipelineBytes
-            if streams[link].unposted[last].absorb(message, room: &room) {
+            if streams[link].unposted[last].isJoinable, streams[link].unposted[last].absorb(message, room: &room) {
                 return simulator.recorder.note(.joined, from, message.type.rawValue)
             }
         }

@@ -12,9 +12,11 @@ extension Message {
 
     /// Makes this message stand for a `later` one to the same member too, if that can be. Where each message takes a round trip, they
     /// would otherwise queue faster than they leave.
+    ///
+    /// This one must be joinable. Asking that again for each later message would take quadratic time.
     /// - Parameter room: how many more bytes of entries may be added; it is reduced by them.
     package mutating func absorb(_ later: Message, room: inout Int) -> Bool {
-        guard isJoinable, later.isJoinable, (type, to, from, term) == (later.type, later.to, later.from, later.term)
+        guard later.isJoinable, (type, to, from, term) == (later.type, later.to, later.from, later.term)
         else { return false }
         switch type {
         case .appendResponse:
