@@ -318,12 +318,13 @@ let networkTargets = group(
         tests("SocketsTests", ["EtcdSockets"] + nio),
         tests(
             "GRPCTests",
-            ["EtcdFlowControl", "CEtcdNGHTTP2", "EtcdRPC", "EtcdSockets", "EtcdWireFormat", "TestSupport", nioEmbedded]
+            ["CEtcdNGHTTP2", "EtcdRPC", "EtcdSockets", "EtcdWireFormat", "TestSupport", nioEmbedded]
                 + nio),
         tests(
             "EtcdRPCClientTests",
             [
-                "EtcdMessages", "EtcdRPCClient", "TestSupport", .product(name: "NIOCore", package: "swift-nio"),
+                "EtcdFlowControl", "EtcdMessages", "EtcdRPCClient", "TestSupport",
+                .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHPACK", package: "swift-nio-http2"),
             ]),
     ])

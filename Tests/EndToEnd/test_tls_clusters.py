@@ -151,6 +151,7 @@ def test_a_busy_leader_of_etcd_gets_few_handshakes_for_many_renewals(secure_clus
         try:
             for _ in range(600):
                 stream.send(ID=1)
+            wait_until(lambda: connections_to(leader.peer_port) > 16, "the follower to fill its window")
             # Enough to dial for each of them.
             time.sleep(1)
             assert len(os.listdir(f"/proc/{follower.process.pid}/fd")) < 100

@@ -13,10 +13,10 @@ import Testing
         private let grain: Int
         private var credit = LinkWindow.initialSize
         private var taken = 0
-        private var socket = CircularBuffer<Frame>()
+        private var socket = ArraySlice<Frame>()
         private var allowance = 0
-        private var forth = CircularBuffer<(due: Int, frame: Frame)>()
-        private var back = CircularBuffer<(due: Int, frame: Frame)>()
+        private var forth = ArraySlice<(due: Int, frame: Frame)>()
+        private var back = ArraySlice<(due: Int, frame: Frame)>()
 
         init(grain: Int = 1) { self.grain = grain }
 
@@ -102,7 +102,7 @@ import Testing
         let window = factor * LinkWindow.initialSize
         for small in [30, 1_000, 9_000] {
             var (credit, used, turn) = (window - small, small, 0)
-            var (frames, shares) = (CircularBuffer<Int>(), [Int](repeating: 0, count: streams))
+            var (frames, shares) = (ArraySlice<Int>(), [Int](repeating: 0, count: streams))
             while turn < 100 * streams {
                 while case let count = min(credit, 16_384), count > 0 {
                     frames.append(count)
