@@ -17,6 +17,8 @@ from attacks import DATA, END_HEADERS, END_STREAM, HEADERS, PREFACE, PUT, RANGE,
 
 pytestmark = pytest.mark.ours_only
 
+PING = 6
+
 
 def at_once(client: Client, method: str, requests: list[dict]) -> list:
     kind = getattr(api().messages, api().methods[method].input_type.name)
@@ -107,26 +109,37 @@ def test_writes_that_all_return_much_wait_for_memory_after_they_are_applied(memb
     client.close()
 
 
-def test_reads_at_a_revision_that_wait_for_memory_outlast_its_compaction(member_with):
+@pytest.mark.parametrize(("path", "is_proxied"), [(RANGE, False), (RANGE + b"Stream", False), (RANGE, True)])
+def test_reads_at_a_revision_that_wait_for_memory_outlast_its_compaction(member_with, proxy_to, path, is_proxied):
     member = member_with(None).start()
     client = Client(member.endpoint)
+    endpoint = proxy_to("grpc-proxy", [member.endpoint]).endpoint if is_proxied else member.endpoint
     revision = client.call("KV.Put", key=b"listed/large", value=bytes(600_000)).header.revision
-    request = api().messages.RangeRequest(**LIST, revision=revision, serializable=True).SerializeToString()
+    request = api().messages.RangeRequest(**LIST, revision=revision, serializable=not is_proxied).SerializeToString()
     message, streams = b"\0" + len(request).to_bytes(4, "big") + request, range(1, 1400, 2)
-    with socket.create_connection(("127.0.0.1", member.port), timeout=60) as paused, paused.makefile("rb") as frames:
+    with socket.create_connection(endpoint.split(":"), timeout=60) as paused, paused.makefile("rb") as frames:
         paused.sendall(PREFACE + frame(SETTINGS, 0, 0) + b"".join(
-            frame(HEADERS, END_HEADERS, stream, head(RANGE)) + frame(DATA, END_STREAM, stream, message) for stream in streams))
-        url = f"http://{member.endpoint}"
-        wait_until(lambda: metrics.scrape(url)["etcd_mvcc_range_total"].value() >= len(streams), "all reads to be prepared")
+            frame(HEADERS, END_HEADERS, stream, head(path)) + frame(DATA, END_STREAM, stream, message) for stream in streams))
+        paused.sendall(frame(PING, 0, 0, bytes(8)))
+        received, ended = Counter(), set()
+
+        def next_frame() -> int:
+            header = frames.read(9)
+            received[header[5:]] += len(frames.read(int.from_bytes(header[:3], "big"))) * (header[3] == DATA)
+            if header[3] == HEADERS and header[4] & END_STREAM:
+                ended.add(header[5:])
+            return header[3]
+
+        while next_frame() != PING:
+            pass
+        if path == RANGE:
+            url = f"http://{member.endpoint}"
+            wait_until(lambda: metrics.scrape(url)["etcd_mvcc_range_total"].value() >= len(streams), "all reads to be prepared")
         client.call("KV.Compact", revision=client.call("KV.Put", key=b"listed/large").header.revision)
         widest = (1 << 30).to_bytes(4, "big")
         paused.sendall(frame(SETTINGS, 0, 0, b"\0\4" + widest) + frame(WINDOW_UPDATE, 0, 0, widest))
-        received, ended = Counter(), 0
-        while ended < len(streams):
-            header = frames.read(9)
-            payload = frames.read(int.from_bytes(header[:3], "big"))
-            received[header[5:]] += len(payload) * (header[3] == DATA)
-            ended += header[3] == HEADERS and header[4] & END_STREAM
+        while len(ended) < len(streams):
+            next_frame()
     assert sum(count > 600_000 for count in received.values()) == len(streams)
     client.close()
 

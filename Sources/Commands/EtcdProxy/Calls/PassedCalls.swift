@@ -68,7 +68,7 @@ final class PassedCalls: @unchecked Sendable {
             let budget = upstream.shares[call.peer].responses
             claim = budget.take(length, for: call.connectionNumber)
             guard claim == nil else { return }
-            guard isRepeatable || method == .txn && Self.isReadOnly(message) else {
+            guard Self.canBeSentLater(method, message) else {
                 return claim = budget.adopt(length, for: call.connectionNumber)
             }
             inFlight?.cancel()
@@ -94,8 +94,24 @@ final class PassedCalls: @unchecked Sendable {
             .resourceExhausted, "grpc: received message larger than max (\(reply.count) vs. \(limits.received))")
     }
 
-    private static func isReadOnly(_ transaction: [UInt8]) -> Bool {
-        (try? transaction.withUnsafeBytes { try TxnRequest(decoding: $0) })?.writtenKeys.isEmpty == true
+    /// Not a write, and not a read at a named revision, which a compaction may remove meanwhile.
+    private static func canBeSentLater(_ method: EtcdMethod, _ message: [UInt8]) -> Bool {
+        let operation: RequestOp? = try? message.withUnsafeBytes {
+            switch method {
+            case .range: .range(try RangeRequest(decoding: $0))
+            case .txn: .txn(try TxnRequest(decoding: $0))
+            default: nil
+            }
+        }
+        return operation.map(readsOnlyTheNewest) ?? repeatable.contains(method)
+    }
+
+    private static func readsOnlyTheNewest(_ operation: RequestOp) -> Bool {
+        switch operation {
+        case .range(let range): range.revision <= 0
+        case .txn(let nested): (nested.success + nested.failure).allSatisfy(readsOnlyTheNewest)
+        default: false
+        }
     }
 
     func refusal(ofSending message: [UInt8]) -> Status? {

@@ -21,6 +21,8 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     private let publisher: StorePublisher
     private var hasRequest = false
     private var claim: SharedBudget.Claim?
+    /// Covers what the range holds until it has its claim.
+    private var reservation: SharedBudget.Claim?
     private var release: ViewRelease?
     /// Until the first step has made the `range`.
     private var source: (request: RangeRequest, view: StoreView)?
@@ -72,9 +74,11 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
 
     private func admit(_ request: RangeRequest) {
         service.large.admit(call, bytes: Self.bytesPerChunk) { [self] granted in
-            claim = granted
-            begin(request, publisher.latest())
+            (claim, reservation) = (granted, nil)
+            if release == nil { begin(request, publisher.latest()) } else { readNext() }
         }
+        // A compaction may remove a named revision, so such a range waits with its view.
+        if claim == nil, request.revision > 0 { begin(request, publisher.latest()) }
     }
 
     private func begin(_ request: RangeRequest, _ view: StoreView) {
@@ -96,10 +100,10 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     }
 
     private func readNext() {
-        guard !isReading, !isOver, let claim, let release else { return }
+        guard !isReading, !isOver, let release else { return }
         if let range, range.isPrepared {
             let step = release.nextStep(
-                isWritable: call.isWritable, bytes: range.unwrittenBytes, move: range.move
+                isWritable: claim != nil && call.isWritable, bytes: range.unwrittenBytes, move: range.move
             ) { [weak self] in
                 self?.readNext()
             }
@@ -113,12 +117,16 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         let (known, source) = (range, source.take())
         var header = service.header
         header.revision = revision
-        service.large.threads(for: diskReads).submit { [self, header, diskReads] _ in
-            let result = Result {
+        service.large.threads(for: diskReads).submit { [self, header, diskReads, claim] _ in
+            let result = Result { () -> (ChunkedRange, DiskReads, ChunkedRange.Message?) in
                 guard let range = try known ?? source.map({ try ChunkedRange($0.request, on: $0.view) }) else {
                     invariantFailure("a stream reads without a range")
                 }
                 var diskReads = diskReads
+                guard let claim else {
+                    _ = try range.prepare(&diskReads, newest: publisher.latest())
+                    return (range, diskReads, nil)
+                }
                 let message = try range.nextMessage(
                     header, until: Self.bytesPerChunk, &diskReads, newest: publisher.latest())
                 claim.resize(to: max(Self.bytesPerChunk, range.longestPair) + range.mostHeldBytes)
@@ -146,6 +154,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             if let (permit, request) = checked {
                 try service.batchers.authority.confirm(permit) { walk throws(EtcdError) in try walk.check(request) }
             }
+            guard claim != nil || reserve() else { return dropView() }
             guard let message else { return readNext() }
             release?.noteChunk()
             call.send(parts: message.parts)
@@ -157,6 +166,18 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         }
     }
 
+    private func reserve() -> Bool {
+        let bytes = range?.mostHeldBytes ?? 0
+        reservation?.resize(to: bytes)
+        if reservation == nil { reservation = service.large.reservations.take(bytes, for: call.connectionNumber) }
+        return reservation != nil
+    }
+
+    private func dropView() {
+        release.take()?.end()
+        (range, source) = (nil, nil)
+    }
+
     private func finish(_ status: Status) {
         guard !isOver else { return }
         end()
@@ -165,10 +186,8 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
 
     private func end() {
         isOver = true
-        release.take()?.end()
-        range = nil
-        source = nil
-        claim = nil
+        dropView()
+        (claim, reservation) = (nil, nil)
     }
 }
 
