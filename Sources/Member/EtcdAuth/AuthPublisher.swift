@@ -27,7 +27,7 @@ package final class AuthPublisher: Sendable {
     }
 
     /// Whether permissions are checked. When they are not, this test is all that auth costs a call.
-    package var isEnabled: Bool { enabled.load(ordering: .relaxed) }
+    package var isEnabled: Bool { enabled.load(ordering: .acquiring) }
 
     /// The newest state.
     package var latest: AuthState { state.withLock { $0 } }
