@@ -1,4 +1,4 @@
-/// The ranges that are watched, and for each the first of its watchers: a balanced (AVL) tree in the order of the
+/// Ranges of keys with a value each, such as the first of its watchers: a balanced (AVL) tree in the order of the
 /// ranges' starts, in which each node knows the furthest end below it.
 ///
 /// Finding the ranges around a key takes O(log n + hits): a subtree that ends before the key is skipped at its root.
@@ -47,6 +47,19 @@ package struct IntervalTree {
     /// Appends the values of all ranges that contain `key`, in the order of their starts.
     package func appendValues(containing key: [UInt8], to values: inout [Int32]) {
         if root >= 0 { collect(root, key, &values) }
+    }
+
+    /// Whether any range has a key in common with this one. No range may be empty.
+    package func meets(start: [UInt8], end: [UInt8]?) -> Bool {
+        var node = Int(root)
+        while node >= 0 {
+            if isBefore(start, end: nodes[node].end), isBefore(nodes[node].start, end: end) { return true }
+            // If a range on the left ends late enough and does not meet, it starts too late, and so do all on the right.
+            let left = Int(nodes[node].left)
+            let reaches = left >= 0 && isBefore(start, end: nodes[Int(nodes[left].furthest)].end)
+            node = reaches ? left : Int(nodes[node].right)
+        }
+        return false
     }
 
     private func collect(_ node: Int32, _ key: [UInt8], _ values: inout [Int32]) {

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdRaftMessages
 import EtcdWireFormat
+import TestSupport
 import Testing
 
 @testable import EtcdMemberCore
@@ -35,17 +36,21 @@ import Testing
         return writer.bytes
     }
 
-    @Test(arguments: [("a", false), ("b1", true), ("m", false), ("y1", true)])
-    func waitingDeletesHoldUpOnlyTheirOwnRanges(key: String, waits: Bool) {
-        func writes(_ kind: RaftRequestView.Kind, _ request: [UInt8]) -> WriteSet {
-            WriteSet(entry: request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: 1) })
+    /// Keys, ranges and empty ranges come and go, among the keys "100" to "999".
+    @Test(arguments: [3, 30, 300])
+    func waitingWritesHoldUpExactlyThoseOfTheirKeys(count: Int) {
+        var random = SplitMix64(seed: UInt64(count))
+        var (waiting, model) = (WaitingWrites(), [(keys: Range<Int>, writes: WriteSet)]())
+        for _ in 0..<2_000 {
+            let (start, length) = (Int.random(in: 110..<990, using: &random), Int.random(in: -1...5, using: &random))
+            let request = Self.deletion("\(start)", to: length == 1 ? "" : "\(start + length)")
+            let writes = WriteSet(entry: request.withUnsafeBytes { LogEntry.encode(.deleteRange, request: $0, id: 1) })
+            let keys = start..<start + max(0, length)
+            #expect(waiting.precede(writes) == model.contains { $0.keys.overlaps(keys) })
+            waiting.add(writes)
+            model.append((keys, writes))
+            if model.count > count { waiting.remove(model.remove(at: .random(in: 0...count, using: &random)).writes) }
         }
-        var waiting = WaitingWrites()
-        for (start, end) in [("b", "c"), ("y", "z")] {
-            waiting.add(writes(.deleteRange, Self.deletion(start, to: end)))
-        }
-        #expect(waiting.precede(writes(.put, Requests.put(key, "1"))) == waits)
-        #expect(waiting.precede(writes(.deleteRange, Self.deletion(key, to: key + "~"))) == waits)
     }
 
     /// A large put of the key "k" waits for room when the request comes.

@@ -1,28 +1,12 @@
 import EtcdAPI
+import EtcdInvariants
+import EtcdWatch
 
 /// The keys that an entry may write. Entries whose sets meet do not overtake each other: a caller that gives up on a write and
 /// corrects it must not get the first value back.
 struct WriteSet {
-    /// From `start` up to `end`; nil for no end.
-    fileprivate struct Span: Hashable {
-        var start: [UInt8]
-        var end: [UInt8]?
-
-        func isBeforeEnd(_ key: [UInt8]) -> Bool { end.map(key.lexicographicallyPrecedes) ?? true }
-        func contains(_ key: [UInt8]) -> Bool { !key.lexicographicallyPrecedes(start) && isBeforeEnd(key) }
-        func meets(_ other: Span) -> Bool { isBeforeEnd(other.start) && other.isBeforeEnd(start) }
-
-        /// The smallest span that has both.
-        func joined(with other: Span?) -> Span {
-            guard let other else { return self }
-            return Span(
-                start: start.lexicographicallyPrecedes(other.start) ? start : other.start,
-                end: end.map(other.isBeforeEnd) == true ? other.end : end)
-        }
-    }
-
-    fileprivate var keys: [[UInt8]] = []
-    fileprivate var spans: [Span] = []
+    /// Each from `start` up to `end`; nil for no end.
+    fileprivate var spans: [(start: [UInt8], end: [UInt8]?)] = []
     /// Whether it changes the auth revision, after which a write that was permitted before is refused. So it overtakes no write,
     /// and any write may overtake it.
     fileprivate var followsAll = false
@@ -62,54 +46,40 @@ struct WriteSet {
 
     /// `end` is a request's `range_end`.
     private mutating func add(_ key: [UInt8], to end: [UInt8] = []) {
-        if end.isEmpty { keys.append(key) } else { spans.append(Span(start: key, end: end == [0] ? nil : end)) }
+        if end.isEmpty {
+            spans.append((key, key + [0]))
+        } else if end == [0] {
+            spans.append((key, nil))
+        } else if key.lexicographicallyPrecedes(end) {
+            spans.append((key, end))
+        }
     }
 }
 
-/// The ``WriteSet``s of entries that wait. Nothing here takes longer when there are more of them.
-///
-/// So a range is compared with the bounds of all keys that wait, and many ranges count as their bounds. An entry may then be taken to
-/// meet one that it does not, and merely keeps its place in the order of arrival.
+/// The ``WriteSet``s of entries that wait.
 struct WaitingWrites {
-    /// Up to so many different ranges are compared one by one.
-    private static let maximumExactSpans = 64
-
     /// With how many entries write each.
-    private var keys: [[UInt8]: Int] = [:]
-    private var spans: [WriteSet.Span: Int] = [:]
-    /// Each only grows, until none of its kind waits.
-    private var bounds: (keys: WriteSet.Span?, spans: WriteSet.Span?) = (nil, nil)
+    private var spans = IntervalTree()
 
     mutating func add(_ writes: WriteSet) {
-        for key in writes.keys {
-            keys[key, default: 0] += 1
-            if bounds.keys?.contains(key) != true {
-                bounds.keys = WriteSet.Span(start: key, end: key + [0]).joined(with: bounds.keys)
-            }
-        }
-        for span in writes.spans {
-            spans[span, default: 0] += 1
-            bounds.spans = span.joined(with: bounds.spans)
+        for (start, end) in writes.spans {
+            let node = spans.insert(start: start, end: end, value: 0)
+            spans[node] += 1
         }
     }
 
     /// Takes out what ``add(_:)`` has added.
     mutating func remove(_ writes: WriteSet) {
-        for key in writes.keys { keys[key] = keys[key].flatMap { $0 > 1 ? $0 - 1 : nil } }
-        for span in writes.spans { spans[span] = spans[span].flatMap { $0 > 1 ? $0 - 1 : nil } }
-        if keys.isEmpty { bounds.keys = nil }
-        if spans.isEmpty { bounds.spans = nil }
+        for (start, end) in writes.spans {
+            let node = spans.insert(start: start, end: end, value: 0)
+            invariant(spans[node] > 0, "only writes that wait are taken out")
+            spans[node] -= 1
+            if spans[node] == 0 { spans.remove(start: start, end: end) }
+        }
     }
 
     /// Whether an entry that `writes` must stay behind one of these.
     func precede(_ writes: WriteSet) -> Bool {
-        if writes.followsAll { return !keys.isEmpty || !spans.isEmpty }
-        return writes.keys.contains { key in keys[key] != nil || hasSpan { $0.contains(key) } }
-            || writes.spans.contains { bounds.keys?.meets($0) == true || hasSpan(where: $0.meets) }
-    }
-
-    private func hasSpan(where matches: (WriteSet.Span) -> Bool) -> Bool {
-        bounds.spans.map(matches) == true
-            && (spans.count > Self.maximumExactSpans || spans.keys.contains(where: matches))
+        writes.followsAll ? !spans.isEmpty : writes.spans.contains { spans.meets(start: $0.start, end: $0.end) }
     }
 }
