@@ -144,6 +144,20 @@ def test_reads_at_a_revision_that_wait_for_memory_outlast_its_compaction(member_
     client.close()
 
 
+@pytest.mark.parametrize(("method", "metric"), [("Hash", "hash"), ("HashKV", "hash_rev")])
+def test_hashes_whose_callers_have_left_are_not_computed(member_with, method, metric):
+    member = member_with(None).start()
+    client = Client(member.endpoint)
+    assert outcomes(at_once(client, "KV.Put", [{"key": b"%d" % key, "value": bytes(1_000_000)} for key in range(100)])) == {"OK": 100}
+    calls = at_once(client, f"Maintenance.{method}", [{}] * 500)
+    calls[0].result()
+    for call in calls:
+        call.cancel()
+    assert client.call(f"Maintenance.{method}").hash
+    assert metrics.scrape(f"http://{member.endpoint}")[f"etcd_mvcc_{metric}_duration_seconds"].count < 250
+    client.close()
+
+
 @pytest.mark.parametrize(("streams", "size"), [(1000, 4000), (20_000, 100)])
 def test_watchers_that_fall_behind_keep_their_streams_and_harm_nobody(member_with, streams, size):
     """They open no window, so all their events stay with the member."""

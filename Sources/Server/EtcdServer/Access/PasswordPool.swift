@@ -89,11 +89,6 @@ final class PasswordPool: Sendable {
         }
     }
 
-    /// Whether the client of a call has gone, for threads that work for it.
-    private final class Departure: Sendable {
-        let isSo = Atomic<Bool>(false)
-    }
-
     /// Runs `work` on the threads that hash, and then `body` on the event loop of `call`.
     private func enqueue<Value: Sendable>(
         for call: UnaryCall, _ place: SharedBudget.Claim,
@@ -101,10 +96,9 @@ final class PasswordPool: Sendable {
         _ work: @escaping @Sendable () -> Result<Value, EtcdError>
     ) {
         let eventLoop = call.eventLoop
-        let departure = Departure()
-        call.onCancel { _ in departure.isSo.store(true, ordering: .relaxed) }
+        let departure = Departure(of: call)
         hashing.submit { isStopped in
-            let result = isStopped || departure.isSo.load(ordering: .relaxed) ? .failure(.stopped) : work()
+            let result = isStopped || departure.isSo ? .failure(.stopped) : work()
             eventLoop.execute { withExtendedLifetime(place) { body(result) } }
         }
     }

@@ -98,12 +98,12 @@ final class HashStore: Sendable {
     /// Abandons the hashes of compactions, which would not outlive the process.
     func stop() { state.withLock { $0.isStopped = true } }
 
-    /// Runs `work`, which someone waits for, on the hashes' thread.
-    func request(_ work: @escaping @Sendable () -> Void) {
+    /// Runs `work` on the hashes' thread, unless who waits for it has left by then.
+    func request(unless departure: Departure?, _ work: @escaping @Sendable () -> Void) {
         state.withLock { $0.requested += 1 }
         hashers.submit { [self] _ in
             state.withLock { $0.requested -= 1 }
-            work()
+            if departure?.isSo != true { work() }
         }
     }
 
@@ -111,10 +111,11 @@ final class HashStore: Sendable {
     /// this is the hash of that compaction, which covers what was dropped, as in etcd. With `readsFile` it also verifies what the disk
     /// holds, which is what an operator asks for.
     func hash(
-        at revision: Int64, readsFile: Bool, answer: @escaping @Sendable (Result<RevisionHash, StoreError>) -> Void
+        at revision: Int64, readsFile: Bool, unless departure: Departure? = nil,
+        answer: @escaping @Sendable (Result<RevisionHash, StoreError>) -> Void
     ) {
         let view = publisher.latest().hashes
-        request { [self] in
+        request(unless: departure) { [self] in
             // Looked up on this thread, after the compactions that were queued to be hashed before.
             if let kept = state.withLock({ $0.kept.hash(at: revision, currentRevision: view.currentRevision) }) {
                 return answer(.success(kept))

@@ -118,11 +118,11 @@ final class MaintenanceService: Sendable {
 
     private func hash(_ call: UnaryCall, _ message: [UInt8]) {
         guard call.accepts(Etcdserverpb_HashRequest.self, message) else { return }
-        let hashes = self.hashes
+        let (hashes, departure) = (self.hashes, Departure(of: call))
         let durations = metrics.store.hashes
         member.ask(
             .database { copy in
-                hashes.request {
+                hashes.request(unless: departure) {
                     do {
                         var response = Etcdserverpb_HashResponse()
                         response.header = Etcdserverpb_ResponseHeader(copy.header)
@@ -140,11 +140,11 @@ final class MaintenanceService: Sendable {
     private func hashKV(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_HashKVRequest(serializedBytes: message)
-            let hashes = self.hashes
+            let (hashes, departure) = (self.hashes, Departure(of: call))
             member.ask(
                 .overview { overview in
                     let header = overview.header
-                    hashes.hash(at: request.revision, readsFile: true) { result in
+                    hashes.hash(at: request.revision, readsFile: true, unless: departure) { result in
                         switch result {
                         case .success(let hash):
                             var response = Etcdserverpb_HashKVResponse()
