@@ -344,7 +344,7 @@ final class MemberProcess {
             }
             order(.append(message))
         }
-        for snapshot in dispatch.recorded { order(.record(snapshot)) }
+        for record in dispatch.recorded { order(.record(record)) }
         for errand in dispatch.errands { start(errand) }
         for renewal in dispatch.renewals { answer(renewal) }
         deliver(dispatch.answers)

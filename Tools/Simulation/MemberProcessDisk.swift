@@ -104,11 +104,11 @@ extension MemberProcess {
             if batch.mustSynchronize { try opened.log.synchronize() }
             batch.finish(opened.log)
             acknowledge(appended)
-            for snapshot in batch.snapshots {
-                try LogBatch.record(snapshot, in: opened.log)
+            for record in batch.records {
+                try record.write(to: opened.log)
                 world.recorder.note(
-                    .snapshotSaved, machine.number, snapshot.metadata.index, snapshot.metadata.term)
-                send(.loop(.snapshotSaved(snapshot)))
+                    .snapshotSaved, machine.number, record.snapshot.metadata.index, record.snapshot.metadata.term)
+                send(.loop(.snapshotSaved(record.snapshot)))
             }
         }
         guard isDone else { return }

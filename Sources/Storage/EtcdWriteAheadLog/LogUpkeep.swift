@@ -53,11 +53,16 @@ extension WriteAheadLog {
 
     /// Drops the locks on segments that hold nothing from `index` on, so that ``purge(disk:directory:keeping:)`` may
     /// remove them. The last segment that begins below `index` stays locked.
-    public func releaseLocks(below index: UInt64) {
+    public func releaseLocks(below index: UInt64) { releaseLocks(below: index, keepingCache: false) }
+
+    /// The same, with `keepingCache` for segments that a ``LogRead`` may want.
+    package func releaseLocks(below index: UInt64, keepingCache: Bool) {
         let firstAtOrAbove = segments.firstIndex { $0.name.firstIndex >= index } ?? segments.count
         let released = max(0, firstAtOrAbove - 1)
         // A restart does not read these. In the page cache they would crowd out the database until they are purged.
-        if options.synchronizes { for segment in segments.prefix(released) { segment.file.dropCache() } }
+        if options.synchronizes, !keepingCache {
+            for segment in segments.prefix(released) { segment.file.dropCache() }
+        }
         // Dropping the reference closes a file, but not while another thread is still synchronising it.
         segments.removeFirst(released)
     }

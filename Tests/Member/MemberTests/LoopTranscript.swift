@@ -177,9 +177,9 @@ final class LoopTranscript {
         if batch.mustSynchronize { try own.opened.log.synchronize() }
         batch.finish(own.opened.log)
         if !batch.appended.isEmpty { events.append(.appended(batch.appended)) }
-        for snapshot in batch.snapshots {
-            try LogBatch.record(snapshot, in: own.opened.log)
-            events.append(.snapshotSaved(snapshot))
+        for record in batch.records {
+            try record.write(to: own.opened.log)
+            events.append(.snapshotSaved(record.snapshot))
         }
     }
 
@@ -306,9 +306,9 @@ final class LoopTranscript {
         send(dispatch.messages)
         for message in dispatch.appends { orders.append("\(Self.text(message) ?? "state") to the log") }
         log += dispatch.appends.map { .append($0) }
-        for snapshot in dispatch.recorded {
+        for record in dispatch.recorded {
             orders.append("record of a snapshot to the log")
-            log.append(.record(snapshot))
+            log.append(.record(record))
         }
         if let end = dispatch.end { orders.append("end: \(end.what)") }
     }

@@ -239,9 +239,9 @@ final class SimulatedMember {
         self.batch = nil
         batch.finish(opened.log)
         if !batch.appended.isEmpty { take(.appended(batch.appended)) }
-        for snapshot in batch.snapshots {
-            try LogBatch.record(snapshot, in: opened.log)
-            take(.snapshotSaved(snapshot))
+        for record in batch.records {
+            try record.write(to: opened.log)
+            take(.snapshotSaved(record.snapshot))
         }
         guard batch.appended.contains(where: { $0.snapshot?.isEmpty == false }) else { return }
         while !loop.isBackendIdle {

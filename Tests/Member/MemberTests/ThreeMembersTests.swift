@@ -178,4 +178,24 @@ import Testing
         #expect(leader.core.timeoutError(ofRequestFrom: elected + 5) == .timeoutDueToConnectionLost)
         #expect(leader.core.timeoutError(ofRequestFrom: elected + 6) == .timeout)
     }
+
+    /// Only the leader knows who lags; every member knows who is away.
+    @Test(arguments: [
+        (lags: false, isAway: false, leader: false, follower: false),
+        (lags: true, isAway: false, leader: true, follower: false),
+        (lags: false, isAway: true, leader: true, follower: true),
+    ])
+    func theLogStaysCachedForWhoMayNeedIt(third: (lags: Bool, isAway: Bool, leader: Bool, follower: Bool)) throws {
+        var trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        let followers = trio.members.filter { !$0.core.isLeader }
+        let id = followers[1].core.settings.memberID
+        if third.lags { trio.cut = [id] }
+        leader.put("k", "1")
+        try trio.settle()
+        for (member, isNeeded) in [(leader, third.leader), (followers[0], third.follower)] {
+            member.core.peerActiveSince = { third.isAway && $0 == id ? nil : .min }
+            #expect(member.core.planRecord(of: member.core.presentSnapshot()).isLogNeeded == isNeeded)
+        }
+    }
 }

@@ -190,9 +190,9 @@ final class SweepMember {
         if batch.mustSynchronize { try opened.log.synchronize() }
         batch.finish(opened.log)
         if !batch.appended.isEmpty { take(.appended(batch.appended)) }
-        for snapshot in batch.snapshots {
-            try LogBatch.record(snapshot, in: opened.log)
-            take(.snapshotSaved(snapshot))
+        for record in batch.records {
+            try record.write(to: opened.log)
+            take(.snapshotSaved(record.snapshot))
         }
     }
 

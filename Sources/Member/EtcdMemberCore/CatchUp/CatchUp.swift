@@ -30,12 +30,19 @@ extension MemberCore {
 
     private var comingFileSize: Int { applier.backend.fileSize + brake.committingBytes + applier.backend.pendingBytes }
 
+    private var absentMembers: [UInt64] {
+        (confState.voters + confState.learners).filter { $0 != settings.memberID && peerActiveSince($0) == nil }
+    }
+
+    /// The order to record `snapshot`. Any member may lead when an absent one returns.
+    func planRecord(of snapshot: Snapshot) -> LogBatch.Record {
+        let someLag = raft.status.progress.values.contains { $0.match < snapshot.metadata.index }
+        return LogBatch.Record(snapshot: snapshot, isLogNeeded: someLag || !absentMembers.isEmpty)
+    }
+
     /// The order to remove old files now.
     func planPurge() -> BackendWork.Order {
-        let away = (confState.voters + confState.learners).filter {
-            $0 != settings.memberID && peerActiveSince($0) == nil
-        }
-        archive?.note(away: away, committed: committedIndex)
+        archive?.note(away: absentMembers, committed: committedIndex)
         let needed = neededLog
         archive?.notePurge(before: min(needed?.from ?? .max, savedSnapshotIndex + 1))
         return .purge(snapshotIndex: savedSnapshotIndex, needed: needed)

@@ -4,16 +4,27 @@ import EtcdWriteAheadLog
 /// What the log writes together, so that one sync makes all of it durable.
 ///
 /// The log's owner makes a batch of the queued orders, synchronises the log when ``mustSynchronize`` says so, calls
-/// ``finish(_:)``, acknowledges ``appended``, and then records each of ``snapshots``.
+/// ``finish(_:)``, acknowledges ``appended``, and then writes each of ``records``.
 package struct LogBatch {
     package enum Order: Sendable {
         case append(Message)
         /// The snapshot's file is on disk: the log gets its record, and may forget what is before it.
-        case record(Snapshot)
+        case record(Record)
+    }
+
+    package struct Record: Sendable {
+        package let snapshot: Snapshot
+        /// Whether a member may yet be sent the entries before it from the WAL. etcd would have them in memory.
+        let isLogNeeded: Bool
+
+        package func write(to log: WriteAheadLog) throws {
+            try log.saveSnapshot(WALSnapshot(snapshot.metadata))
+            log.releaseLocks(below: snapshot.metadata.index, keepingCache: isLogNeeded)
+        }
     }
 
     package private(set) var appended: [Message] = []
-    package private(set) var snapshots: [Snapshot] = []
+    package private(set) var records: [Record] = []
     package private(set) var mustSynchronize = false
     /// Where the log begins after the leader's snapshots in this batch.
     private var start: UInt64 = 0
@@ -27,7 +38,7 @@ package struct LogBatch {
                     if try log.append(message, snapshots: directory) { mustSynchronize = true }
                     start = max(start, message.snapshot?.metadata.index ?? 0)
                     appended.append(message)
-                case .record(let snapshot): snapshots.append(snapshot)
+                case .record(let record): records.append(record)
                 }
             }
             return mustSynchronize
@@ -38,12 +49,6 @@ package struct LogBatch {
     /// segments before it be dropped.
     package func finish(_ log: WriteAheadLog) {
         if start > 0 { log.releaseLocks(below: start) }
-    }
-
-    /// Writes the record of one of ``snapshots``.
-    package static func record(_ snapshot: Snapshot, in log: WriteAheadLog) throws {
-        try log.saveSnapshot(WALSnapshot(snapshot.metadata))
-        log.releaseLocks(below: snapshot.metadata.index)
     }
 }
 

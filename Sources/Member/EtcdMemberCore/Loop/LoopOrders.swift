@@ -33,7 +33,7 @@ extension MemberLoop {
         /// For the log, in order. ``Event/appended(_:)`` hands them back when they are on disk.
         package var appends: [Message] = []
         /// Snapshots whose files are on disk, and of which the log is to have a record.
-        package var recorded: [Snapshot] = []
+        package var recorded: [LogBatch.Record] = []
         /// Only a stand-in has the rest, which is as in ``Orders``.
         package var answers = Answers()
         package var errands: [Errand] = []

@@ -77,7 +77,7 @@ package final class MemberLoop {
     /// What the core did in the current turn. It is moved into the orders, because copying a value with so many fields
     /// takes as long as several requests.
     private var applied = MemberCore.Output()
-    private var snapshotsToRecord: [Snapshot] = []
+    private var snapshotsToRecord: [LogBatch.Record] = []
     var laggingProposals: [UInt64: (message: Message, deadline: Int64)] = [:]
     /// Why the member must end, once that is known.
     private var end: EndReason?
@@ -485,7 +485,7 @@ package final class MemberLoop {
     private func finishCommit(_ job: CommitJob, _ snapshot: Snapshot?) {
         let waiters = schedule.finishCommit(job, of: core)
         pending.finishedCommits.append(job)
-        if let snapshot { snapshotsToRecord.append(snapshot) }
+        if let snapshot { snapshotsToRecord.append(core.planRecord(of: snapshot)) }
         release(waiters)
         takeWritten()
     }

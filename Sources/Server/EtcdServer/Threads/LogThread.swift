@@ -98,9 +98,9 @@ final class LogThread: Sendable {
         }
         batch.finish(log)
         if !batch.appended.isEmpty { tell(.appended(batch.appended)) }
-        for snapshot in batch.snapshots {
-            try LogBatch.record(snapshot, in: log)
-            tell(.snapshotSaved(snapshot))
+        for record in batch.records {
+            try record.write(to: log)
+            tell(.snapshotSaved(record.snapshot))
         }
     }
 

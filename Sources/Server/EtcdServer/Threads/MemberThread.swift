@@ -311,7 +311,7 @@ final class MemberThread: @unchecked Sendable {
         for (message, database) in dispatch.snapshots { running.peers.sendSnapshot(message, database) }
         if let end = dispatch.end { return lose(end) }
         for message in dispatch.appends { running.log.send(.append(message)) }
-        for snapshot in dispatch.recorded { running.log.send(.record(snapshot)) }
+        for record in dispatch.recorded { running.log.send(.record(record)) }
     }
 
     private func settle(turnStart: Int64) {
