@@ -167,6 +167,15 @@ import Testing
         #expect(try member.contents() == ["wanted": "1"])
     }
 
+    @Test func changesOfRolesKeepTheirOrder() {
+        let change = WriteSet(entry: [UInt8]().withUnsafeBytes { LogEntry.encode(.authRoleAdd, request: $0, id: 1) })
+        var waiting = WaitingWrites()
+        waiting.add(change)
+        #expect(waiting.precede(change))
+        waiting.remove(change)
+        #expect(!waiting.precede(change))
+    }
+
     @Test func aChangeOfRolesHoldsBackNoWrite() {
         var queue = ProposalQueue(.init(minimum: 1_000, maximum: 1_000))
         for id in 0..<2 as Range<UInt64> {

@@ -7,8 +7,8 @@ import EtcdWatch
 struct WriteSet {
     /// Each from `start` up to `end`; nil for no end.
     fileprivate var spans: [(start: [UInt8], end: [UInt8]?)] = []
-    /// Whether it changes the auth revision, after which a write that was permitted before is refused. So it overtakes no write,
-    /// and any write may overtake it.
+    /// Whether it changes the auth revision, after which a write that was permitted before is refused. So it overtakes no write
+    /// and no such change, and any write may overtake it.
     fileprivate var followsAll = false
 
     /// An entry that cannot be decoded writes nothing.
@@ -60,8 +60,10 @@ struct WriteSet {
 struct WaitingWrites {
     /// With how many entries write each.
     private var spans = IntervalTree()
+    private var authChanges = 0
 
     mutating func add(_ writes: WriteSet) {
+        if writes.followsAll { authChanges += 1 }
         for (start, end) in writes.spans {
             let node = spans.insert(start: start, end: end, value: 0)
             spans[node] += 1
@@ -70,6 +72,7 @@ struct WaitingWrites {
 
     /// Takes out what ``add(_:)`` has added.
     mutating func remove(_ writes: WriteSet) {
+        if writes.followsAll { authChanges -= 1 }
         for (start, end) in writes.spans {
             let node = spans.insert(start: start, end: end, value: 0)
             invariant(spans[node] > 0, "only writes that wait are taken out")
@@ -80,6 +83,7 @@ struct WaitingWrites {
 
     /// Whether an entry that `writes` must stay behind one of these.
     func precede(_ writes: WriteSet) -> Bool {
-        writes.followsAll ? !spans.isEmpty : writes.spans.contains { spans.meets(start: $0.start, end: $0.end) }
+        if writes.followsAll { return !spans.isEmpty || authChanges > 0 }
+        return writes.spans.contains { spans.meets(start: $0.start, end: $0.end) }
     }
 }
