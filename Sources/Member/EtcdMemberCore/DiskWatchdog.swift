@@ -43,7 +43,8 @@ struct DiskWatchdog {
     private var outstanding: [Write] = []
     private var filters = (ordered: SyncFilter(), written: SyncFilter())
     private var lastFinish: (tick: Int, milliseconds: Int64) = (0, .min)
-    private var lastWriteTicks = 0
+    /// How long the last write took, and the one before it.
+    private var lastWriteTicks: (last: Int, before: Int)?
     private var lastWrite: (bytes: Int, milliseconds: Int64)?
     /// The last step of an election that was waited for, and until which tick.
     private var election = (term: UInt64(0), step: 0, until: 0)
@@ -74,8 +75,10 @@ struct DiskWatchdog {
     func isInSlowWrite(_ peer: PeerWrites, voters: Int) -> Bool {
         let (longest, peerTicks) = (Self.maximumElectionDelay * electionTicks, peer.presentWrite(tick: ticks))
         guard peer.isQuorumHeard(of: voters, since: ticks - longest) else { return false }
-        return silence > 1 && silence <= longest
-            || peerTicks > 0 && peerTicks <= min(longest, Self.outpacedFactor * peer.lastWrite)
+        if silence > 1 && silence <= longest { return true }
+        // Nothing waits for that peer if a quorum has been heard without it.
+        return peerTicks > 0 && peerTicks <= min(longest, Self.outpacedFactor * peer.lastWrite)
+            && !peer.isQuorumHeard(of: voters, since: ticks - 1)
     }
 
     mutating func ordered(_ order: Message, now: Int64) {
@@ -91,7 +94,7 @@ struct DiskWatchdog {
             for entry in order.entries { bytes += entry.data.count }
         }
         guard count > 0, let first = outstanding.first else { return }
-        lastWriteTicks = silence
+        lastWriteTicks = (silence, lastWriteTicks?.last ?? silence)
         lastWrite = (bytes, now - max(first.orderedAt.milliseconds, lastFinish.milliseconds))
         lastFinish = (ticks, now)
         isOutpaced = false
@@ -110,11 +113,14 @@ struct DiskWatchdog {
         let step = isCandidate ? 2 : 1
         // Once for each, or a member that cannot win would keep the others from trying.
         guard (term, step) > (election.term, election.step) else { return }
-        election = (term, step, ticks + writeTicks)
+        // A candidate has just written its own vote.
+        election = (term, step, ticks + (isCandidate ? bounded(lastWriteTicks?.last) : writeTicks))
     }
 
-    /// How long a write is expected to take on any member.
-    var writeTicks: Int { min(lastWriteTicks, Self.maximumElectionDelay * electionTicks) }
+    /// How long a write is expected to take on any member. One long write may have been a stall that is long over.
+    var writeTicks: Int { bounded(lastWriteTicks.map { min($0.last, $0.before) }) }
+
+    private func bounded(_ ticks: Int?) -> Int { min(ticks ?? 0, Self.maximumElectionDelay * electionTicks) }
 
     /// This leader has told another member to campaign. If it gave the transfer up before that has written its vote, its next entry
     /// would cost both the election.

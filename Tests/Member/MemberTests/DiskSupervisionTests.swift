@@ -39,6 +39,24 @@ import Testing
         #expect(!first.core.isLeader)
     }
 
+    @Test(arguments: [0, 1])
+    func aStallThatIsOverDoesNotProlongATransferToASilentMember(follower: Int) throws {
+        var trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        for member in trio.members { member.diskStalls = true }
+        leader.put("a", "1")
+        for _ in 0..<40 { try trio.tick() }
+        for member in trio.members { member.diskStalls = false }
+        for _ in 0..<5 { try trio.tick() }
+        let silent = id(trio.members.filter { !$0.core.isLeader }[follower])
+        trio.cut = [silent]
+        leader.core.raft.transferLeadership(to: silent)
+        try trio.settle()
+        #expect(!leader.core.takesProposals)
+        for _ in 0...leader.core.settings.electionTicks { try trio.tick() }
+        #expect(leader.core.isLeader && leader.core.takesProposals)
+    }
+
     @Test func renewalsDoNotWaitForTheDiskOfAFormerLeader() throws {
         let trio = try Trio(seed: 1)
         let first = try trio.elect()

@@ -96,6 +96,20 @@ import Testing
         #expect(waits == [true, false])
     }
 
+    @Test(arguments: [([30, 30], 30), ([0, 30], 0), ([30, 0], 0), ([0, 20, 30], 20), ([99, 99], 50)])
+    func othersAreAwaitedOnSlowDisksButNotAfterOneStall(writes: [Int], awaited: Int) {
+        var watchdog = DiskWatchdog(electionTicks: 10)
+        for (index, ticks) in writes.enumerated() {
+            watchdog.ordered(append(UInt64(index + 1)), now: 0)
+            for _ in 0..<ticks { _ = watchdog.tick(committed: 0) }
+            watchdog.written([append(UInt64(index + 1))], now: 0)
+        }
+        watchdog.awaitTransferee()
+        watchdog.awaitElection(term: 2, isCandidate: false)
+        let waits = (0..<100).map { _ in (election: watchdog.tick(committed: 0), transfer: watchdog.awaitsTransferee) }
+        #expect(waits.count { $0.election } == awaited && waits.count { $0.transfer } == awaited)
+    }
+
     @Test func anElectionWaitsForTheOthersDisksOnceInEachStep() {
         var watchdog = DiskWatchdog(electionTicks: 10)
         watchdog.ordered(append(1), now: 0)
