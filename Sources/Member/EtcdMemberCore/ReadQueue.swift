@@ -1,9 +1,13 @@
+import EtcdInvariants
+
 /// Linearizable reads that wait: first for the leader to confirm an index, then for the entries up to it to be applied
 /// (Raft thesis, section 6.4).
 ///
 /// All reads that arrive before a round is asked for share that round. Each question has a higher context than the last, and its
 /// response, however late, confirms every round that was asked for up to then, and none that came after. If the leader is lost, the
 /// oldest round fails at once, as the only one does in etcd, and the others go to the next leader.
+///
+/// One timeout runs at a time, as in etcd: that of reads which arrive meanwhile begins when those before them have ended.
 struct ReadQueue {
     /// While rounds are unanswered, the leader is asked again after this many milliseconds, as in etcd.
     private static let retryInterval: Int64 = 500
@@ -16,14 +20,15 @@ struct ReadQueue {
         /// That of the first question after they arrived.
         var context: UInt64
         var tokens: [UInt64]
-        var deadline: Int64
     }
 
-    /// Reads that are in no round yet, and their deadline. ``noteTime(_:timeout:)`` sets it, since ``add(_:)`` does not
-    /// know the time.
+    /// Reads that are in no round yet.
     private var unasked: [UInt64] = []
-    private var unaskedDeadline: Int64?
     private var rounds: [Round] = []
+    /// How many of the oldest unconfirmed reads the running timeout is for.
+    private var timed: (count: Int, deadline: Int64) = (0, .max)
+    /// The end of a timeout that begins now.
+    private var nextDeadline = Int64.max
     /// Confirmed reads by the index that they wait for, in ascending order.
     private var confirmed: [(index: UInt64, tokens: [UInt64], deadline: Int64)] = []
     /// The applied index, and when it last changed.
@@ -47,9 +52,10 @@ struct ReadQueue {
         unasked.append(token)
     }
 
-    /// Starts the clock of the reads that came since the last call; they wait for `timeout` milliseconds at the most.
+    /// Starts a timeout of so many milliseconds for all unconfirmed reads, unless one runs.
     mutating func noteTime(_ now: Int64, timeout: Int64) {
-        if !unasked.isEmpty && unaskedDeadline == nil { unaskedDeadline = now + timeout }
+        nextDeadline = now + timeout
+        if timed.count == 0 { timed = (rounds.reduce(unasked.count) { $0 + $1.tokens.count }, nextDeadline) }
     }
 
     /// The context to ask the leader about now, if reads came since the last question or that was left without a response. With
@@ -61,9 +67,8 @@ struct ReadQueue {
         lastContext &+= 1
         askedAt = now
         if isNew {
-            rounds.append(Round(context: lastContext, tokens: unasked, deadline: unaskedDeadline ?? .max))
+            rounds.append(Round(context: lastContext, tokens: unasked))
             unasked.removeAll()
-            unaskedDeadline = nil
         }
         return lastContext
     }
@@ -76,8 +81,13 @@ struct ReadQueue {
         if answered == 0 { slowRounds += 1 }
         // Indexes only grow, so a later round never waits for less than an earlier one.
         let index = max(index, confirmed.last?.index ?? 0)
-        for position in 0..<answered { confirmed.append((index, rounds[position].tokens, rounds[position].deadline)) }
-        rounds.removeFirst(answered)
+        for position in 0..<answered { confirmed.append((index, rounds[position].tokens, nextDeadline)) }
+        removeRounds(answered)
+    }
+
+    private mutating func removeRounds(_ count: Int) {
+        for position in 0..<count { timed.count = max(0, timed.count - rounds[position].tokens.count) }
+        rounds.removeFirst(count)
     }
 
     /// The leader may not know what was asked so far, so it is asked at once.
@@ -85,9 +95,10 @@ struct ReadQueue {
 
     /// Takes out the oldest reads that the leader has not confirmed, because it is lost.
     mutating func takeOldestRound() -> [UInt64] {
-        guard !rounds.isEmpty else { return [] }
+        guard let oldest = rounds.first else { return [] }
         failedRounds += 1
-        return rounds.removeFirst().tokens
+        removeRounds(1)
+        return oldest.tokens
     }
 
     func hasReady(applied: UInt64) -> Bool { confirmed.first.map { $0.index <= applied } ?? false }
@@ -107,18 +118,22 @@ struct ReadQueue {
 
     /// The reads that no leader confirmed in time.
     mutating func takeExpired(now: Int64) -> [UInt64] {
-        var tokens: [UInt64] = []
-        if let deadline = unaskedDeadline, now >= deadline {
-            tokens += unasked
-            unasked.removeAll()
-            unaskedDeadline = nil
+        guard timed.count > 0, now >= timed.deadline else { return [] }
+        var (tokens, emptied) = ([UInt64](), 0)
+        func take(from reads: inout [UInt64], _ count: Int) {
+            let late = min(reads.count, count - tokens.count)
+            tokens += reads.prefix(late)
+            reads.removeFirst(late)
         }
-        rounds.removeAll { round in
-            guard now >= round.deadline else { return false }
-            slowRounds += 1
-            tokens += round.tokens
-            return true
+        let count = exchange(&timed.count, with: 0)
+        for position in rounds.indices {
+            take(from: &rounds[position].tokens, count)
+            if rounds[position].tokens.isEmpty { emptied += 1 }
         }
+        take(from: &unasked, count)
+        invariant(tokens.count == count, "a timeout runs for reads that have ended")
+        slowRounds += UInt64(emptied)
+        rounds.removeFirst(emptied)
         return tokens
     }
 

@@ -162,15 +162,35 @@ import Testing
             add 2
             ask 600 alone
             expire 1999: []
-            expire 2000: [1, 2]
+            expire 2000: [1]
             add 3
             ask 2100 alone
             add 4
             ask 2200: [1]
             expire 4099: []
+            expire 4100: [2, 3]
             confirm 1 at 4
-            applied 4: [3, 4]
+            applied 4: [4]
             empty: true
+            """)
+    }
+
+    @Test(arguments: ["expire 2000: [1]", "lose: [1]", "confirm 1 at 5"])
+    func theTimeoutOfLaterReadsBeginsWhenThoseBeforeThemHaveEnded(end: String) throws {
+        try check(
+            """
+            add 1
+            ask 0: [1]
+            add 2
+            ask 100: [2]
+            add 3
+            ask 1900: [3]
+            \(end)
+            ask 2000: []
+            add 4
+            ask 2100: [4]
+            expire 3999: []
+            expire 4000: [2, 3]
             """)
     }
 

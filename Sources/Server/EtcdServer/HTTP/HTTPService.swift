@@ -38,7 +38,7 @@ final class HTTPService: Sendable {
     init(
         batchers: RequestBatchers, member: MemberThread, status: MemberStatus, metrics: MemberMetrics,
         settings: HTTPSettings, auth: AuthPublisher, v2: StoreV2Service?, audit: AuditTrail?, bodyLimit: Int,
-        ownsProcess: Bool, paths: MemberPaths, logger: Logger
+        requestTimeout: TimeAmount, ownsProcess: Bool, paths: MemberPaths, logger: Logger
     ) {
         self.ownsProcess = ownsProcess
         self.paths = paths
@@ -49,7 +49,8 @@ final class HTTPService: Sendable {
         self.auth = auth
         self.v2 = v2
         self.audit = audit
-        health = HealthChecks(batchers: batchers, status: status, metrics: metrics.server, logger: logger)
+        health = HealthChecks(
+            batchers: batchers, status: status, metrics: metrics.server, timeout: requestTimeout, logger: logger)
         gateway =
             settings.servesGateway
             ? JSONGateway(errors: settings.hasNewGatewayErrors ? .second : .first, limit: bodyLimit) : nil

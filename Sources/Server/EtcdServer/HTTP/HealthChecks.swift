@@ -25,8 +25,10 @@ final class HealthChecks: Sendable {
     private let status: MemberStatus
     private let metrics: ServerMetrics
     private let log: HealthLog
+    private let timeout: TimeAmount
 
-    init(batchers: RequestBatchers, status: MemberStatus, metrics: ServerMetrics, logger: Logger) {
+    init(batchers: RequestBatchers, status: MemberStatus, metrics: ServerMetrics, timeout: TimeAmount, logger: Logger) {
+        self.timeout = timeout
         self.batchers = batchers
         self.status = status
         self.metrics = metrics
@@ -74,7 +76,14 @@ final class HealthChecks: Sendable {
         if isSerializable { return report(call, nil) }
         if status.isDisputed.load(ordering: .relaxed) { return report(call, "STORE DISPUTED") }
         if status.leader.load(ordering: .relaxed) == 0 { return report(call, "RAFT NO LEADER") }
-        readLinearizably(call) { [self] error in report(call, error.map { "RANGE ERROR:\($0)" }) }
+        // A read's own timeout may begin later.
+        let outcome = call.eventLoop.makePromise(of: String?.self)
+        let timer = call.eventLoop.scheduleTask(in: timeout) { outcome.succeed("context deadline exceeded") }
+        outcome.futureResult.whenSuccess { [self] error in
+            timer.cancel()
+            report(call, error.map { "RANGE ERROR:\($0)" })
+        }
+        readLinearizably(call) { outcome.succeed($0) }
     }
 
     private func report(_ call: HTTPCall, _ reason: String?) {

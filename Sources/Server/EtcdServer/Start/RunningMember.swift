@@ -186,7 +186,9 @@ final class RunningMember: @unchecked Sendable {
                     configuration, member: member, status: status, large: large, requests: settings.requestMemory,
                     metrics: metrics.storeV2, observation: $0)
             },
-            audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup, paths: opened.paths,
+            audit: audit, bodyLimit: settings.maximumHTTPBody,
+            requestTimeout: .milliseconds(opened.core.settings.requestTimeout), ownsProcess: ownsGroup,
+            paths: opened.paths,
             logger: logger)
         let hashes = HashStore(
             hashers: pools.hashers, readers: pools.readers, publisher: publisher, logger: logger, metrics: metrics.store
