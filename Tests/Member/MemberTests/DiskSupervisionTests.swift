@@ -183,11 +183,14 @@ import Testing
         let trio = try Trio(seed: 7)
         let first = try trio.elect()
         let (target, term) = (try #require(trio.follower), first.core.term)
-        for member in trio.members { member.diskStalls = true }
-        first.put("a", "1")
-        for _ in 0..<15 { try trio.tick() }
-        for member in trio.members { member.diskStalls = false }
-        try trio.tick()
+        // One slow write would pass for a stall.
+        for value in ["1", "2"] {
+            for member in trio.members { member.diskStalls = true }
+            first.put("a", value)
+            for _ in 0..<15 { try trio.tick() }
+            for member in trio.members { member.diskStalls = false }
+            try trio.tick()
+        }
         target.diskStalls = true
         try first.core.moveLeader(to: id(target), token: 1, now: first.now)
         first.put("b", "1")
