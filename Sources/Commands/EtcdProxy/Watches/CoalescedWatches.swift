@@ -139,9 +139,8 @@ final class CoalescedWatches {
     /// new one has no start revision, which a compaction could overtake on the way.
     func hold(_ placeholder: ClientWatch, ready: @escaping () -> Void) {
         let others = byKeys[placeholder.keys] ?? []
-        let source =
-            others.first { $0.isKnown && $0.isPresent && $0.next <= placeholder.next } ?? others.first { $0.next == 0 }
-            ?? begin(placeholder.keys, at: 0)
+        let accepted = others.first { $0.isKnown && $0.isPresent && $0.next <= placeholder.next }
+        let source: WatchSource = accepted ?? others.first { $0.next == 0 } ?? begin(placeholder.keys, at: 0)
         join(placeholder, source)
         if source.isKnown { ready() } else { source.waiting.append(ready) }
     }
