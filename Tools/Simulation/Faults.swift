@@ -187,7 +187,8 @@ final class Faults {
     private func transfer() {
         guard let process = leading?.process else { return }
         let target = random.pick(world.members).memberID
-        process.send(.perform { $0.loop.moveLeader(to: target) { _ in } })
+        let isAwaited = world.waitingCaller()
+        process.ask({ .moveLeader(to: target, while: isAwaited, $0) }) { _ in }
     }
 
     // MARK: The network

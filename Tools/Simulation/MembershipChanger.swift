@@ -49,7 +49,8 @@ final class MembershipChanger {
 
     /// Asks any member; `succeeded` gets the members after the change.
     private func ask(_ change: MemberChange, succeeded: @escaping ([Member]) -> Void = { _ in }) {
-        random.pick(world.members).process?.ask({ .changeMembers(change, $0) }) { result in
+        let isAwaited = world.waitingCaller()
+        random.pick(world.members).process?.ask({ .changeMembers(change, while: isAwaited, $0) }) { result in
             if case .success(let members) = result { succeeded(members.value) }
         }
     }

@@ -6,17 +6,21 @@ struct LeadershipHandover {
     var token: UInt64
     var target: UInt64
     var deadline: Int64
+    var isAwaited: MemberRequest.IsAwaited?
 }
 
 /// Leadership transfer: on a client's request, and before the leader stops or is removed.
 extension MemberCore {
     /// Starts a leadership transfer to the voter `target`. ``Output/handovers`` has `token` when that has succeeded or
     /// failed.
-    package func moveLeader(to target: UInt64, token: UInt64, now: Int64) throws(EtcdError) {
+    package func moveLeader(
+        to target: UInt64, token: UInt64, while isAwaited: MemberRequest.IsAwaited? = nil, now: Int64
+    ) throws(EtcdError) {
         guard isLeader else { throw .notLeader }
         guard confState.voters.contains(target) else { throw .badLeaderTransferee }
         raft.transferLeadership(to: target)
-        handovers.append(LeadershipHandover(token: token, target: target, deadline: now + settings.requestTimeout))
+        let deadline = now + settings.requestTimeout
+        handovers.append(LeadershipHandover(token: token, target: target, deadline: deadline, isAwaited: isAwaited))
     }
 
     /// The voter that can best lead when this member stops: the one connected for longest, of those that stay. Nil when there is
@@ -43,7 +47,7 @@ extension MemberCore {
             let isOver =
                 transferee != handover.target
                 && (transferee != 0 || isLeader && peerActiveSince(handover.target) == nil)
-            guard isOver || now >= handover.deadline else { return false }
+            guard isOver || now >= handover.deadline, handover.isAwaited?() != true else { return false }
             output.handovers.append((handover.token, .timeoutLeaderTransfer))
             return true
         }

@@ -11,7 +11,7 @@ struct MembershipChangeQueue {
     private enum Stage {
         case waiting
         case proposed
-        /// Proposed under a leader that is gone. It may still be applied, but the next change need not wait for it.
+        /// Proposed under a leader that is gone, or long ago. It may still be applied, but the next change need not wait for it.
         case inDoubt
     }
 
@@ -23,6 +23,7 @@ struct MembershipChangeQueue {
         var marker: [UInt8]?
         /// When the leader was asked to transfer its leadership, for a change that removes it.
         var handoverStart: Int64?
+        var isAwaited: MemberRequest.IsAwaited?
     }
 
     private var entries: [Entry] = []
@@ -42,6 +43,10 @@ struct MembershipChangeQueue {
 
     mutating func add(_ change: ConfigurationChange, now: Int64) {
         entries.append(Entry(change: change, start: now))
+    }
+
+    mutating func keep(_ id: UInt64, while isAwaited: MemberRequest.IsAwaited?) {
+        if let position = position(of: id) { entries[position].isAwaited = isAwaited }
     }
 
     mutating func noteProposed(_ id: UInt64, marker: [UInt8]?) {
@@ -81,13 +86,20 @@ struct MembershipChangeQueue {
         return true
     }
 
-    /// Takes out the changes that have waited for `timeout` milliseconds, with the times at which they came. A leader's
-    /// removal has that long for each of three steps: the transfer, the next leader's first commit, and the change.
+    /// Takes out the changes that have waited for `timeout` milliseconds and that nobody awaits, with the times at which they came.
+    /// A leader's removal has that long for each of three steps: the transfer, the next leader's first commit, and the change.
     mutating func takeExpired(now: Int64, timeout: Int64) -> [(id: UInt64, start: Int64)] {
-        func isExpired(_ entry: Entry) -> Bool { now >= entry.start + (entry.handoverStart == nil ? 1 : 3) * timeout }
-        guard entries.contains(where: isExpired) else { return [] }
-        defer { entries.removeAll(where: isExpired) }
-        return entries.filter(isExpired).map { ($0.change.id, $0.start) }
+        var expired: [(id: UInt64, start: Int64)] = []
+        for position in entries.indices.reversed() {
+            let entry = entries[position]
+            guard now >= entry.start + (entry.handoverStart == nil ? 1 : 3) * timeout else { continue }
+            if entry.isAwaited?() != true {
+                expired.append((entries.remove(at: position).change.id, entry.start))
+            } else if entry.stage == .proposed {
+                entries[position].stage = .inDoubt
+            }
+        }
+        return expired.reversed()
     }
 
     private func position(of id: UInt64) -> Int? { entries.firstIndex { $0.change.id == id } }

@@ -375,6 +375,27 @@ extension SimulatedMember {
         #expect(results[second] == .failure(.timedOut(.timeout)))
     }
 
+    @Test func changesAndTransfersThatAreAwaitedOutlastAStall() throws {
+        let group = try Group()
+        let (leader, target) = (group.leader, group.followers[0])
+        for member in group.trio.members { member.diskStalls = true }
+        let changes = try [leader.add("http://127.0.0.1:9"), leader.add("http://127.0.0.1:10")]
+        leader.core.membershipChanges.keep(changes[0]) { true }
+        leader.core.membershipChanges.keep(changes[1]) { false }
+        try group.tick(90)
+        for member in group.trio.members { member.diskStalls = false }
+        try group.tick(50)
+        #expect(try leader.takeChange(changes[0])?.get().count == 4)
+        #expect(throws: MembershipChangeError.self) { try leader.takeChange(changes[1])?.get() }
+
+        let from = try group.trio.elect()
+        let next = from === target ? leader : target
+        next.diskStalls = true
+        try from.core.moveLeader(to: next.id, token: 5, while: { true }, now: from.now)
+        try group.tick(90)
+        #expect(from.handovers.isEmpty)
+    }
+
     /// What a lost leader took may be applied or not; the next change need not wait for its end.
     @Test func aChangeUnderALostLeaderHoldsNobodyUp() throws {
         let group = try Group()

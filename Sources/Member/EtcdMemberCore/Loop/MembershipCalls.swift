@@ -15,17 +15,18 @@ package enum MemberChange: Sendable {
 /// The calls that wait for a membership change or a leadership transfer, and this member's own removal.
 struct MembershipCalls {
     typealias Changed = Result<[Member], MembershipChangeError>
+    typealias IsAwaited = MemberRequest.IsAwaited
     typealias Proposing = (MemberCore, _ now: Int64) throws(MembershipChangeError) -> UInt64
 
     enum Input {
-        case change(MemberChange, MemberRequest.Reply<MemberRequest.Members>)
+        case change(MemberChange, while: IsAwaited? = nil, MemberRequest.Reply<MemberRequest.Members>)
         case changed(Changed, MemberRequest.Reply<MemberRequest.Members>)
         /// Promotes this learner, if this member leads.
-        case promoteHere(UInt64, then: LoopAction.Then<Changed>)
+        case promoteHere(UInt64, while: IsAwaited? = nil, then: LoopAction.Then<Changed>)
         case promoted(Changed, then: LoopAction.Then<Changed>)
-        case moveLeader(to: UInt64, then: LoopAction.Then<EtcdError?>)
+        case moveLeader(to: UInt64, while: IsAwaited? = nil, then: LoopAction.Then<EtcdError?>)
         /// The second half of that, once Raft has all writes that waited.
-        case transfer(to: UInt64, then: LoopAction.Then<EtcdError?>)
+        case transfer(to: UInt64, while: IsAwaited?, then: LoopAction.Then<EtcdError?>)
         /// Transfers leadership before this member stops, if it leads and another member can take over.
         case handOver(MemberRequest.Reply<Void>)
         /// This member is no longer part of the cluster.
@@ -62,13 +63,14 @@ struct MembershipCalls {
     mutating func take(_ input: Input, _ context: inout LoopContext) {
         let core = context.core
         switch input {
-        case .change(let wanted, let reply): begin(wanted, then: { .membership(.changed($0, reply)) }, &context)
+        case .change(let wanted, let isAwaited, let reply):
+            begin(wanted, while: isAwaited, then: { .membership(.changed($0, reply)) }, &context)
         case .changed(let result, let reply):
             context.answer(reply, result.map { WithHeader(header: core.header, value: $0) })
-        case .promoteHere(let id, let then):
+        case .promoteHere(let id, let isAwaited, let then):
             change(
                 { core, now throws(MembershipChangeError) in try core.promoteMember(id, now: now) },
-                then: { .membership(.promoted($0, then: then)) }, &context)
+                while: isAwaited, then: { .membership(.promoted($0, then: then)) }, &context)
         case .promoted(let result, let then):
             switch result {
             case .success: context.add(.note(.promotion(failure: nil)))
@@ -76,11 +78,12 @@ struct MembershipCalls {
             case .failure(let error): context.add(.note(.promotion(failure: error)))
             }
             context.add(then(result))
-        case .moveLeader(let target, let then):
+        case .moveLeader(let target, let isAwaited, let then):
             // Raft waits until the target has all of the log.
             if core.isLeader { context.add(.proposeAll) }
-            context.add(.membership(.transfer(to: target, then: then)))
-        case .transfer(let target, let then): transfer(to: target, then: then, &context)
+            context.add(.membership(.transfer(to: target, while: isAwaited, then: then)))
+        case .transfer(let target, let isAwaited, let then):
+            transfer(to: target, while: isAwaited, then: then, &context)
         case .handOver(let reply):
             guard core.isLeader, core.confState.voters.count > 1, exchange(&stoppedTerm, with: core.term) != core.term
             else { return context.answer(reply, ()) }
@@ -103,7 +106,8 @@ struct MembershipCalls {
     }
 
     private mutating func begin(
-        _ wanted: MemberChange, then: @escaping LoopAction.Then<Changed>, _ context: inout LoopContext
+        _ wanted: MemberChange, while isAwaited: IsAwaited?, then: @escaping LoopAction.Then<Changed>,
+        _ context: inout LoopContext
     ) {
         let propose: Proposing
         switch wanted {
@@ -115,22 +119,25 @@ struct MembershipCalls {
             propose = { core, now throws(MembershipChangeError) in try core.removeMember(id, now: now) }
         case .update(let id, let urls): propose = { core, now in core.updateMember(id, peerURLs: urls, now: now) }
         case .promote(let id, let token):
-            return PromotionCall(learner: id, token: token, deadline: context.requestDeadline, then: then).advance(
-                &context)
+            let call = PromotionCall(
+                learner: id, token: token, deadline: context.requestDeadline, isAwaited: isAwaited, then: then)
+            return call.advance(&context)
         }
-        let id = change(propose, then: then, &context)
+        let id = change(propose, while: isAwaited, then: then, &context)
         if let id, case .remove(context.core.settings.memberID) = wanted { ownRemovals.insert(id) }
     }
 
     /// Returns the id of the change, unless it is refused.
     @discardableResult
     mutating func change(
-        _ propose: Proposing, then: @escaping LoopAction.Then<Changed>, _ context: inout LoopContext
+        _ propose: Proposing, while isAwaited: IsAwaited? = nil, then: @escaping LoopAction.Then<Changed>,
+        _ context: inout LoopContext
     ) -> UInt64? {
         do throws(MembershipChangeError) {
             let id = try propose(context.core, context.now)
             invariant(changes[id] == nil, "two membership changes have one id")
             changes[id] = then
+            context.core.membershipChanges.keep(id, while: isAwaited)
             context.actions += [.proposeAll, .turn]
             return id
         } catch {
@@ -141,12 +148,13 @@ struct MembershipCalls {
     }
 
     private mutating func transfer(
-        to target: UInt64, then: @escaping LoopAction.Then<EtcdError?>, _ context: inout LoopContext
+        to target: UInt64, while isAwaited: IsAwaited?, then: @escaping LoopAction.Then<EtcdError?>,
+        _ context: inout LoopContext
     ) {
         lastHandover += 1
         let from = context.core.leader
         do throws(EtcdError) {
-            try context.core.moveLeader(to: target, token: lastHandover, now: context.now)
+            try context.core.moveLeader(to: target, token: lastHandover, while: isAwaited, now: context.now)
         } catch {
             return context.add(then(error))
         }

@@ -17,6 +17,8 @@ import EtcdStoreV2
 package enum MemberRequest: Sendable {
     /// Called once, by the loop's owner.
     package typealias Reply<Value> = @Sendable (Value) -> Void
+    /// Whether the caller still waits. As in etcd, a change of members or of the leader does not time out before it has left.
+    package typealias IsAwaited = @Sendable () -> Bool
     package typealias Members = Result<WithHeader<[Member]>, MembershipChangeError>
 
     /// What this member knows of itself and its cluster.
@@ -29,10 +31,10 @@ package enum MemberRequest: Sendable {
     indirect case condition(ConditionQuery, Reply<MemberCondition>)
     case backup(BackupRequest)
 
-    case changeMembers(MemberChange, Reply<Members>)
+    case changeMembers(MemberChange, while: IsAwaited? = nil, Reply<Members>)
     /// For a client that cannot authenticate. The reply is nil if v2 or v3 auth is enabled.
     case changeMembersAnonymously(MemberChange, Reply<Members?>)
-    case moveLeader(to: UInt64, Reply<EtcdError?>)
+    case moveLeader(to: UInt64, while: IsAwaited? = nil, Reply<EtcdError?>)
     /// The reply is the encoded response.
     case downgrade(DowngradeAction, Reply<Result<[UInt8], EtcdError>>)
 
@@ -115,12 +117,13 @@ extension MemberLoop {
         case .defragment(let reply): perform(.defragment(then: LoopAction.replying(reply)))
         case .condition(let query, let reply): perform(.autopilot(.query(query, reply)))
         case .backup(let request): take(backup: request)
-        case .changeMembers(let change, let reply): perform(.membership(.change(change, reply)))
+        case .changeMembers(let change, let isAwaited, let reply):
+            perform(.membership(.change(change, while: isAwaited, reply)))
         case .changeMembersAnonymously(let change, let reply):
             if core.applier.auth.state.isEnabled || core.applier.keyTree.asksForUsers { return answer(reply, nil) }
             perform(.membership(.change(change, reply)))
-        case .moveLeader(let target, let reply):
-            perform(.membership(.moveLeader(to: target, then: LoopAction.replying(reply))))
+        case .moveLeader(let target, let isAwaited, let reply):
+            perform(.membership(.moveLeader(to: target, while: isAwaited, then: LoopAction.replying(reply))))
         case .downgrade(let action, let reply): perform(.downgrade(DowngradeCall(action: action, reply: reply)))
         case .timeToLive(let lease, let keys, let caller, let reply):
             let question = LeaseQuestion(keys ? .keys : .timeToLive, lease)

@@ -19,6 +19,7 @@ struct PromotionCall {
     let token: String?
     /// After this time no attempt begins, except the first.
     let deadline: Int64
+    let isAwaited: MemberRequest.IsAwaited?
     let then: LoopAction.Then<MembershipCalls.Changed>
     var state = State.due
 
@@ -40,7 +41,8 @@ struct PromotionCall {
     private func attempt(_ context: borrowing LoopContext) -> LoopAction {
         if context.isStopping { return then(.failure(.timedOut(.stopped))) }
         if context.core.isLeader {
-            return .membership(.promoteHere(learner) { next(.attempted($0 == .failure(.notLeader) ? nil : $0)) })
+            return .membership(
+                .promoteHere(learner, while: isAwaited) { next(.attempted($0 == .failure(.notLeader) ? nil : $0)) })
         }
         guard let leader = context.core.addressableLeader else { return next(.attempted(nil)) }
         return .askLeader(leader, .promotion(learner, token: token), timeout: max(1, deadline - context.now)) {

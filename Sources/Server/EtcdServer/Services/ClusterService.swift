@@ -109,8 +109,9 @@ final class ClusterService: Sendable {
         _ change: MemberChange, _ call: UnaryCall,
         _ response: @escaping @Sendable (Etcdserverpb_ResponseHeader, [Etcdserverpb_Member]) -> Response
     ) {
+        let departure = Departure(of: call)
         member.ask(
-            .changeMembers(change) { result in
+            .changeMembers(change, while: { !departure.isSo }) { result in
                 switch result {
                 case .success(let members):
                     call.reply(response(Self.header(members.header), members.value.map { Etcdserverpb_Member($0) }))

@@ -108,8 +108,9 @@ final class MaintenanceService: Sendable {
     private func moveLeader(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_MoveLeaderRequest(serializedBytes: message)
+            let departure = Departure(of: call)
             member.ask(
-                .moveLeader(to: request.targetID) { error in
+                .moveLeader(to: request.targetID, while: { !departure.isSo }) { error in
                     // etcd's response has no header.
                     if let error { call.reply(error) } else { call.reply(Etcdserverpb_MoveLeaderResponse()) }
                 })
