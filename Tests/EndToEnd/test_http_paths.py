@@ -10,7 +10,7 @@ import pytest
 from harness.gateway import Gateway, WebSocket, b64
 from harness.member import Member
 from harness.ports import free_port
-from harness.waiting import wait_until
+from harness.waiting import halt, wait_until
 
 pytestmark = pytest.mark.ours_only
 
@@ -85,6 +85,22 @@ def test_health_without_a_leader(cluster_with):
     assert "[+]serializable_read ok\n" in body and "[+]non_learner ok\n" in body
     assert ask(port, "/readyz/linearizable_read")[0] == 503
     assert ask(port, "/readyz?exclude=linearizable_read")[0] == 200
+
+
+def test_health_has_a_timeout_of_its_own(cluster_with):
+    """A read's timeout begins only when earlier reads have ended, which would double a probe's wait."""
+    cluster = cluster_with("ours", "ours", election_timeout=2_000)
+    leader = cluster.leader()
+    (follower,) = [member for member in cluster.members if member is not leader]
+    halt(follower.process.pid)
+    try:
+        with socket.create_connection(("127.0.0.1", leader.port)) as earlier:
+            earlier.sendall(b"GET /readyz/linearizable_read HTTP/1.1\r\nHost: member\r\n\r\n")
+            assert ask(leader.port, "/livez")[0] == 200
+            status, _, body = ask(leader.port, "/health")
+        assert (status, json.loads(body)["reason"]) == (503, "RANGE ERROR:context deadline exceeded")
+    finally:
+        follower.kill()
 
 
 def test_health_of_a_learner(cluster_with):
