@@ -276,6 +276,8 @@ def test_requests_wait_for_a_member_that_is_behind(slow_disk):
 
     wait_until(lambda: behind() > 5000, "the follower to be behind")
     read = follower.client.method("KV.Range").future(api().messages.RangeRequest(key=b"k"), timeout=90)
+    members = follower.client.method("Cluster.MemberList").future(api().messages.MemberListRequest(linearizable=True), timeout=90)
+    users = follower.client.method("Auth.UserList").future(api().messages.AuthUserListRequest(), timeout=90)
     waiting = follower.client.method("KV.Put").future(api().messages.PutRequest(key=b"a", value=b"1"), timeout=60)
     wait_until(lambda: leader.get("a") == "1", "the put to be committed")
     assert not waiting.done()
@@ -288,5 +290,6 @@ def test_requests_wait_for_a_member_that_is_behind(slow_disk):
     mount.thaw()
     wait_until(lambda: behind() == 0, "the follower to catch up", 60.0)
     assert read.result().kvs[0].value == b"6999"
+    assert (len(members.result().members), list(users.result().users)) == (3, [])
     follower.put("after", "1")
     cluster.assert_equal_hashes()

@@ -58,7 +58,7 @@ struct InspectionService {
 
     private func saveBase(_ call: UnaryCall) {
         guard let backup else { return call.reply(EtcdError(.failedPrecondition, "this member has no --backup-url")) }
-        batchers[call.eventLoop].readLinearizably { view in
+        batchers.readLinearizably(for: call) { view in
             if case .failure(let error) = view { return call.reply(error) }
             backup.saveBase { result in
                 switch result {
@@ -78,7 +78,7 @@ struct InspectionService {
         _ make: @escaping @Sendable (StoreView) throws(StoreError) -> [UInt8]
     ) throws(EtcdError) {
         guard !key.isEmpty else { throw .emptyKey }
-        batchers[call.eventLoop].readLinearizably { view in
+        batchers.readLinearizably(for: call) { view in
             call.answering {
                 _ = try view.get()
                 let checked = try authority.permitReading(call) { state, caller throws(EtcdError) in

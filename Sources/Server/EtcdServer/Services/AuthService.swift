@@ -185,7 +185,7 @@ final class AuthService: Sendable {
         .unary { [self] call, message in
             call.answering {
                 let request = try Request(serializedBytes: message)
-                batchers[call.eventLoop].readLinearizably { [self] view in
+                batchers.readLinearizably(for: call) { [self] view in
                     call.answering {
                         let caller = try authority.caller(of: call) ?? .nobody
                         call.respond(try answer(request, caller, authority.publisher.latest, header(try view.get())))
@@ -206,7 +206,7 @@ final class AuthService: Sendable {
     private func authenticate(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_AuthenticateRequest(serializedBytes: message)
-            batchers[call.eventLoop].readLinearizably { [self] view in
+            batchers.readLinearizably(for: call) { [self] view in
                 switch view {
                 case .success(let view): logIn(call, request, header(view))
                 case .failure(let error): call.fail(Status(error))

@@ -41,7 +41,7 @@ extension RequestBatchers {
             // As in etcd, a caller without credentials learns that it needs some, even when there is no quorum to ask.
             if error == .userEmpty && !authority.knowsLeader { return call.fail(Status(error)) }
         }
-        self[call.eventLoop].readLinearizably { [self] view in
+        readLinearizably(for: call) { [self] view in
             do throws(EtcdError) {
                 if case .failure(let error) = view { throw error }
                 try authority.permit(call, check)

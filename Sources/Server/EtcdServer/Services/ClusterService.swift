@@ -86,7 +86,7 @@ final class ClusterService: Sendable {
                 answerList(call)
                 return
             }
-            batchers[call.eventLoop].readLinearizably { [self] view in
+            batchers.readLinearizably(for: call) { [self] view in
                 switch view {
                 case .success: answerList(call)
                 case .failure(let error): call.fail(Status(error))

@@ -85,17 +85,10 @@ final class KeyValueService: Sendable {
             answer(call, request, publisher.latest(), arrival: arrival)
             return
         }
-        read(call, request, arrival: arrival)
-    }
-
-    /// The member gives up reads while it applies nothing, as during a leader's snapshot, so that those of departed callers do not
-    /// gather. One whose caller still waits is made again.
-    private func read(_ call: UnaryCall, _ request: RangeRequest, arrival: Int64) {
-        batcher(call).readLinearizably { [self] view in
+        batchers.readLinearizably(for: call) { [self] view in
             call.span?.noteReadIndex()
             switch view {
             case .success(let view): answer(call, request, view, arrival: arrival)
-            case .failure(.timeoutWaitAppliedIndex) where !call.isCancelled: read(call, request, arrival: arrival)
             case .failure(let error):
                 reads.noteRefusedRange(arrival: arrival)
                 call.fail(Status(error))
@@ -247,15 +240,10 @@ final class KeyValueService: Sendable {
             answer(call, request, publisher.latest(), arrival: arrival)
             return
         }
-        read(call, request, arrival: arrival)
-    }
-
-    private func read(_ call: UnaryCall, _ request: TxnRequest, arrival: Int64) {
-        batcher(call).readLinearizably { [self] view in
+        batchers.readLinearizably(for: call) { [self] view in
             call.span?.noteReadIndex()
             switch view {
             case .success(let view): answer(call, request, view, arrival: arrival)
-            case .failure(.timeoutWaitAppliedIndex) where !call.isCancelled: read(call, request, arrival: arrival)
             case .failure(let error):
                 reads.noteRefusedTransaction(arrival: arrival)
                 call.fail(Status(error))
@@ -307,7 +295,7 @@ final class KeyValueService: Sendable {
     /// Proposes a transaction that writes, if the revisions that its ranges name can be read.
     private func proposeTxn(_ request: TxnRequest, readingAt revisions: [Int64], _ call: UnaryCall) throws {
         if let version = status.clusterVersion, version >= Self.checkedRanges { return proposeTxn(request, call) }
-        batcher(call).readLinearizably { [self] view in
+        batchers.readLinearizably(for: call) { [self] view in
             call.answering {
                 let view = try view.get()
                 if revisions.contains(where: { $0 > view.currentRevision }) { throw EtcdError.futureRevision }

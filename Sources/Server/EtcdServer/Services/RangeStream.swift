@@ -56,11 +56,10 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     }
 
     private func read(_ request: RangeRequest) {
-        service.readLinearizably(call.eventLoop) { [self] view in
+        service.batchers.readLinearizably(for: call) { [self] view in
             call.span?.noteReadIndex()
             switch view {
             case .success: admit(request)
-            case .failure(.timeoutWaitAppliedIndex) where !call.isCancelled: read(request)
             case .failure(let error): finish(Status(error))
             }
         }
@@ -188,12 +187,5 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         isOver = true
         dropView()
         (claim, reservation) = (nil, nil)
-    }
-}
-
-extension KeyValueService {
-    /// Runs `body` on `loop` when the published view holds all that was committed before.
-    func readLinearizably(_ loop: any EventLoop, _ body: @escaping @Sendable (Result<StoreView, EtcdError>) -> Void) {
-        batchers[loop].readLinearizably(body)
     }
 }

@@ -285,6 +285,15 @@ final class RequestBatchers: Sendable {
         }
     }
 
+    /// The same for `call`, on its event loop. The member gives up reads while it applies nothing, as during a leader's snapshot, so
+    /// that those of departed callers do not gather. One whose caller still waits is made again.
+    func readLinearizably(for call: some Identifiable, _ body: @escaping RequestBatcher.Read) {
+        self[call.eventLoop].readLinearizably { [self] view in
+            guard case .failure(.timeoutWaitAppliedIndex) = view, call.isAwaited else { return body(view) }
+            readLinearizably(for: call, body)
+        }
+    }
+
     /// Proposes a client's request, with the caller's identity. The outcome answers the call, or goes to `then`.
     func propose(
         _ kind: RaftRequestView.Kind, _ request: some LogRequest, cost: Int, _ call: UnaryCall, limit: Int,
