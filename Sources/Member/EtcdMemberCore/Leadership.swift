@@ -23,15 +23,15 @@ extension MemberCore {
         handovers.append(LeadershipHandover(token: token, target: target, deadline: deadline, isAwaited: isAwaited))
     }
 
-    /// The voter that can best lead when this member stops: the one connected for longest, of those that stay. Nil when there is
-    /// none, or when this member does not lead.
+    /// The voter that can best lead when this member stops: of those that stay, the target of a transfer under way, or else the one
+    /// connected for longest. Nil when there is none, or when this member does not lead.
     package var successor: UInt64? {
         guard isLeader else { return nil }
         let active = confState.voters.sorted().compactMap { id -> (id: UInt64, since: Int64)? in
             guard id != settings.memberID, !stopping.contains(id) else { return nil }
             return peerActiveSince(id).map { (id, $0) }
         }
-        return active.min { $0.since < $1.since }?.id
+        return (active.first { $0.id == raft.leadTransferee } ?? active.min { $0.since < $1.since })?.id
     }
 
     func finishHandovers(now: Int64) {

@@ -33,10 +33,10 @@ struct MembershipChangeQueue {
     var isEmpty: Bool { entries.isEmpty }
     var proposedIDs: [UInt64] { entries.filter { $0.stage != .waiting }.map(\.change.id) }
 
-    /// The change to be proposed next, if none is in flight.
+    /// The change to be proposed next, if none is in flight. One whose caller has left is not begun.
     func next(now: Int64) -> ConfigurationChange? {
         if entries.isEmpty || now < pausedUntil || entries.contains(where: { $0.stage == .proposed }) { return nil }
-        return entries.first { $0.stage == .waiting }?.change
+        return entries.first { $0.stage == .waiting && $0.isAwaited?() != false }?.change
     }
 
     mutating func postpone(until time: Int64) { pausedUntil = time }

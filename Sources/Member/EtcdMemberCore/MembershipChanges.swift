@@ -53,21 +53,15 @@ extension MemberCore {
     package func addMember(
         peerURLs: [String], isLearner: Bool, unixSeconds: Int64, now: Int64
     ) throws(MembershipChangeError) -> UInt64 {
-        if settings.strictReconfigurationCheck {
-            try refusing { () throws(Cluster.Refusal) in try check(now: now).add(isLearner: isLearner) }
-        }
         // A joiner tells by its ID whether a learner was refused (``LearnerOutcomes``), so no later attempt may have the same.
         let id = Identity.member(peerURLs: peerURLs, token: isLearner ? "\(nextRequestID())" : "", addedAt: unixSeconds)
         let member = Member(id: id, peerURLs: peerURLs, isLearner: isLearner)
-        return propose(isLearner ? .addLearnerNode : .addNode, id, MemberJSON.encode(member), now: now)
+        return try proposeChecked(isLearner ? .addLearnerNode : .addNode, id, MemberJSON.encode(member), now: now)
     }
 
     /// Proposes that the member `id` be removed, and returns the id of the change.
     package func removeMember(_ id: UInt64, now: Int64) throws(MembershipChangeError) -> UInt64 {
-        if settings.strictReconfigurationCheck {
-            try refusing { () throws(Cluster.Refusal) in try check(now: now).remove(id) }
-        }
-        return propose(.removeNode, id, [], now: now)
+        try proposeChecked(.removeNode, id, [], now: now)
     }
 
     /// Proposes `peerURLs` as the new URLs of the member `id`, and returns the id of the change.
@@ -82,24 +76,39 @@ extension MemberCore {
     package func promoteMember(_ id: UInt64, now: Int64) throws(MembershipChangeError) -> UInt64 {
         let progress = raft.status.progress
         guard isLeader, let own = progress[settings.memberID] else { throw .notLeader }
-        try refusing { () throws(Cluster.Refusal) in
+        do throws(Cluster.Refusal) {
             guard let learner = progress[id] else { throw .idNotFound }
             try ReconfigurationCheck.learner(match: learner.match, leaderMatch: own.match)
-            if settings.strictReconfigurationCheck { try check(now: now).promote() }
-        }
-        return propose(.addNode, id, MemberJSON.promotion(of: id), now: now)
-    }
-
-    private func check(now: Int64) -> ReconfigurationCheck {
-        ReconfigurationCheck(applier.cluster, ownID: settings.memberID, now: now, activeSince: peerActiveSince)
-    }
-
-    private func refusing(_ check: () throws(Cluster.Refusal) -> Void) throws(MembershipChangeError) {
-        do throws(Cluster.Refusal) {
-            try check()
         } catch {
             throw .refused(error)
         }
+        return try proposeChecked(.addNode, id, MemberJSON.promotion(of: id), now: now)
+    }
+
+    /// Why the strict check refuses a change of the member `id` now. etcd checks once, because it drops a change that would have
+    /// to wait. Here one that has waited is checked again: two changes that are safe alone may cost the quorum together.
+    private func strictRefusal(_ type: ConfigurationChangeType, _ id: UInt64, now: Int64) -> Cluster.Refusal? {
+        guard settings.strictReconfigurationCheck else { return nil }
+        let check = ReconfigurationCheck(
+            applier.cluster, ownID: settings.memberID, now: now, activeSince: peerActiveSince)
+        do throws(Cluster.Refusal) {
+            switch (type, applier.cluster.members[id]?.isLearner) {
+            case (.addNode, nil), (.addLearnerNode, nil): try check.add(isLearner: type == .addLearnerNode)
+            case (.addNode, true): try check.promote()
+            case (.removeNode, _): try check.remove(id)
+            default: break
+            }
+            return nil
+        } catch {
+            return error
+        }
+    }
+
+    private func proposeChecked(
+        _ type: ConfigurationChangeType, _ memberID: UInt64, _ context: [UInt8], now: Int64
+    ) throws(MembershipChangeError) -> UInt64 {
+        if let refusal = strictRefusal(type, memberID, now: now) { throw .refused(refusal) }
+        return propose(type, memberID, context, now: now)
     }
 
     func propose(
@@ -115,6 +124,11 @@ extension MemberCore {
     func proposeMembershipChange(now: Int64) {
         proposeForwardedChanges(now: now)
         correctOlderPatches(now: now)
+        while let change = membershipChanges.next(now: now),
+            let refusal = strictRefusal(change.type, change.nodeID, now: now), membershipChanges.finish(change.id)
+        {
+            output.changes.append(MembershipChangeResult(id: change.id, members: .failure(.refused(refusal))))
+        }
         guard let change = membershipChanges.next(now: now), leader != 0, !waitsForHandover(change, now: now) else {
             return
         }
@@ -136,11 +150,15 @@ extension MemberCore {
     }
 
     /// Gives Raft the changes that other members have forwarded. Raft appends them, or forwards them if another member
-    /// leads now.
+    /// leads now. One that is no longer safe becomes an empty entry, as in etcd, from which its sender learns that it was dropped.
     private func proposeForwardedChanges(now: Int64) {
         guard !forwardedChanges.isEmpty else { return }
         forwardedChanges.dropExpired(now: now, timeout: settings.requestTimeout)
-        while leader != 0, !isLeader || raft.takesConfigurationChange, let message = forwardedChanges.takeFirst() {
+        while leader != 0, !isLeader || raft.takesConfigurationChange, var message = forwardedChanges.takeFirst() {
+            for (position, entry) in message.entries.enumerated() where entry.type == .configurationChange {
+                guard let change = try? ConfigurationChange(decoding: entry.data) else { continue }
+                if strictRefusal(change.type, change.nodeID, now: now) != nil { message.entries[position] = Entry() }
+            }
             // If Raft refuses the message, it is lost as if by the network.
             try? raft.step(message)
         }

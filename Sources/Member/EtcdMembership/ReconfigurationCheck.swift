@@ -1,7 +1,7 @@
 /// etcd's strict reconfiguration check: whether a change may be proposed without putting the quorum at risk.
 ///
-/// A change is checked again, by ``Cluster/validate(_:maximumLearners:)``, when it is applied. This check is made by
-/// the proposer alone, and other members need not reach the same result.
+/// A change is checked again, by ``Cluster/validate(_:maximumLearners:)``, when it is applied. This check is made
+/// before it reaches the log, and other members need not reach the same result.
 package struct ReconfigurationCheck {
     /// A peer counts as connected when it has been for this many milliseconds (etcd's HealthInterval).
     package static let healthInterval: Int64 = 5_000

@@ -250,6 +250,38 @@ extension SimulatedMember {
         for member in group.members { #expect(member.core.applier.cluster.members.count == 6) }
     }
 
+    /// Three members that run are a quorum of five voters, and not of six. Member 0 leads.
+    @Test(arguments: [[0, 0, 0], [1, 1, 1], [0, 1, 2], [1, 2, 2], [0, 0, 1], [2, 1, 0]], [true, false])
+    func changesAtTheSameTimePassTheStrictCheckTogether(asked: [Int], leaderKeeps: Bool) throws {
+        let group = try Group()
+        let members = [group.leader] + group.followers
+        let changes = try asked.enumerated().map { (members[$1], try members[$1].add("http://127.0.0.1:\(10 + $0)")) }
+        for member in members { member.turn() }
+        for follower in group.followers {
+            for message in exchange(&follower.messages, with: []) {
+                if leaderKeeps { group.leader.core.step(message) } else { try group.leader.core.raft.step(message) }
+            }
+        }
+        try group.tick(10)
+        let errors = try changes.compactMap { member, change -> MembershipChangeError? in
+            if case .failure(let error) = try #require(member.takeChange(change)) { error } else { nil }
+        }
+        #expect(errors == [.refused(.notEnoughStarted)])
+        for member in members { #expect(member.core.confState.voters.count == 5) }
+    }
+
+    @Test func aChangeWhoseCallerHasLeftIsNotBegun() throws {
+        let group = try Group()
+        let leader = group.leader
+        let change = try leader.core.removeMember(group.followers[0].id, now: leader.now)
+        leader.core.membershipChanges.keep(change) { false }
+        let next = try leader.add("http://127.0.0.1:9", isLearner: true)
+        try group.tick(71)
+        #expect(try leader.takeChange(next)?.get().count == 4)
+        #expect(leader.takeChange(change) == .failure(.timedOut(.timeout)))
+        #expect(leader.core.confState.voters.count == 3)
+    }
+
     /// A leader of etcd drops it without a word; the log tells.
     @Test func aFollowerProposesAgainWhatTheLeaderDropped() throws {
         let group = try Group(arguments: ["--max-learners", "5"])
@@ -580,6 +612,13 @@ extension SimulatedMember {
             try group.tick(1)
             #expect(leader.core.successor == next)
         }
+    }
+
+    @Test(arguments: [0, 1]) func aStopKeepsTheTargetOfATransfer(target: Int) throws {
+        let group = try Group()
+        let (leader, target) = (group.leader, group.followers[target])
+        try leader.core.moveLeader(to: target.id, token: 5, now: leader.now)
+        #expect(leader.core.successor == target.id)
     }
 
     @Test func theSuccessorIsTheVoterConnectedForLongest() throws {
