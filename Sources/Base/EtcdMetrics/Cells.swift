@@ -17,6 +17,8 @@ struct Cells: ~Copyable, @unchecked Sendable {
 
     let count: Int
     private let stride: Int
+    /// One less than the number of copies. Kept here, because reading a static and dividing by it cost more than the addition.
+    private let laneMask = Self.lanes - 1
     private let base: UnsafeMutablePointer<Atomic<UInt64>>
 
     init(_ count: Int) {
@@ -37,7 +39,7 @@ struct Cells: ~Copyable, @unchecked Sendable {
     private var row: UnsafeMutablePointer<Atomic<UInt64>> {
         // Threads differ in the middle bits of their numbers, which are addresses.
         let thread = UInt64(pthread_self()) >> 12 &* 0x9e37_79b9_7f4a_7c15
-        return base + Int(truncatingIfNeeded: thread >> 48) % Self.lanes * stride
+        return base + (Int(truncatingIfNeeded: thread >> 48) & laneMask) &* stride
     }
 
     func add(_ amount: UInt64, at index: Int) {

@@ -87,14 +87,15 @@ import EtcdInvariants
     }
 
     /// The value of a `bytes`, `string` or message field, pointing into the message.
-    @inlinable public mutating func bytes(_ tag: WireTag) throws(WireError) -> UnsafeRawBufferPointer {
+    @inlinable @inline(__always)
+    public mutating func bytes(_ tag: WireTag) throws(WireError) -> UnsafeRawBufferPointer {
         guard tag.type == .bytes else { throw WireError(.unexpectedWireType(field: tag.field), offset: offset) }
         let start = offset
         let length = try rawVarint()
         guard length <= UInt64(base.count - offset) else { throw WireError(.truncated, offset: start) }
-        let end = offset + Int(length)
-        defer { position = end }
-        return UnsafeRawBufferPointer(rebasing: base[offset..<end])
+        defer { position &+= Int(truncatingIfNeeded: length) }
+        return UnsafeRawBufferPointer(
+            start: base.baseAddress.map { $0 + offset }, count: Int(truncatingIfNeeded: length))
     }
 
     /// The value of a `bytes` field, copied.

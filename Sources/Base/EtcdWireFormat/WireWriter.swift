@@ -101,7 +101,7 @@
     }
 
     /// The bytes of a `bytes` field of `length`, zero when it is left out.
-    @inlinable public static func bytes(_ field: Int, _ length: Int) -> Int {
+    @inlinable @inline(__always) public static func bytes(_ field: Int, _ length: Int) -> Int {
         length == 0 ? 0 : alwaysBytes(field, length)
     }
 }

@@ -146,11 +146,22 @@ public struct Metadata: Sendable, Equatable, ExpressibleByDictionaryLiteral {
 
     /// Appends one field in wire form to a flat list.
     static func append(name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, to storage: inout [UInt8]) {
-        // All at once, because this runs for each field of each call.
-        let lengths = UInt64(name.count) << 32 | UInt64(value.count)
-        withUnsafeBytes(of: lengths) { storage.append(contentsOf: $0) }
-        storage.append(contentsOf: name)
-        storage.append(contentsOf: value)
+        var end = storage.count
+        write(name: name, value: value, to: &storage, at: &end)
+    }
+
+    /// Writes one field at `offset`, and moves that past it. `storage` grows if it is too short: one that is used again need not.
+    static func write(
+        name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, to storage: inout [UInt8], at offset: inout Int
+    ) {
+        let (start, end) = (offset + fieldHeader, offset + fieldHeader + name.count + value.count)
+        if end > storage.count { storage += repeatElement(0, count: end - storage.count) }
+        storage.withUnsafeMutableBytes { bytes in
+            bytes.storeBytes(of: UInt64(name.count) << 32 | UInt64(value.count), toByteOffset: offset, as: UInt64.self)
+            UnsafeMutableRawBufferPointer(rebasing: bytes[start...]).copyMemory(from: name)
+            UnsafeMutableRawBufferPointer(rebasing: bytes[(start + name.count)...]).copyMemory(from: value)
+        }
+        offset = end
     }
 
     private static func isBinary(_ name: UnsafeRawBufferPointer) -> Bool { name.suffix(4).elementsEqual("-bin".utf8) }

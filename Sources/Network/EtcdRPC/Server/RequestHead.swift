@@ -23,12 +23,13 @@ final class RequestHead {
     private(set) var timeout: Int64?
     private(set) var malformedTimeout: String?
     private(set) var encoding = Encoding.identity
-    /// The fields that are metadata, flat as `Metadata` keeps them.
+    /// The fields that are metadata, flat as `Metadata` keeps them, in the first `fieldBytes`.
     @exclusivity(unchecked) private var fields: [UInt8] = []
+    @exclusivity(unchecked) private var fieldBytes = 0
     private var fieldCount = 0
     /// How many bytes the fields take beyond what clients usually send, a token included. A smaller head is not worth
     /// counting.
-    var excessBytes: Int { max(0, fields.count - Self.usualBytes) }
+    var excessBytes: Int { max(0, fieldBytes - Self.usualBytes) }
     private static let usualBytes = 4096
     /// The metadata of the last request. Clients often send the same again, and then no copy is made.
     private var lastMetadata = Metadata()
@@ -41,7 +42,7 @@ final class RequestHead {
         timeout = nil
         malformedTimeout = nil
         encoding = .identity
-        fields.removeAll(keepingCapacity: true)
+        fieldBytes = 0
         fieldCount = 0
     }
 
@@ -62,7 +63,7 @@ final class RequestHead {
             if addGRPC(name, value) { return }
         default: break
         }
-        Metadata.append(name: name, value: value, to: &fields)
+        Metadata.write(name: name, value: value, to: &fields, at: &fieldBytes)
         fieldCount += 1
     }
 
@@ -96,6 +97,7 @@ final class RequestHead {
     /// `application/grpc`, alone or followed by a subtype or parameters.
     static func isGRPC(_ value: UnsafeRawBufferPointer) -> Bool {
         let base: StaticString = "application/grpc"
+        if value.is(base) { return true }
         guard value.count >= base.utf8CodeUnitCount else { return false }
         guard zip(value, base.utf8Bytes).allSatisfy({ $0 | 0x20 == $1 || $0 == $1 }) else { return false }
         guard value.count > base.utf8CodeUnitCount else { return true }
@@ -104,21 +106,23 @@ final class RequestHead {
 
     /// The metadata of the request whose fields were taken.
     func takeMetadata() -> Metadata {
-        if !lastMetadata.storage.hasSameBytes(as: fields) {
-            lastMetadata = Metadata(storage: fields, count: fieldCount)
+        fields.withUnsafeBytes { bytes in
+            let taken = UnsafeRawBufferPointer(rebasing: bytes[..<fieldBytes])
+            if lastMetadata.storage.withUnsafeBytes(taken.hasSameBytes) { return }
+            lastMetadata = Metadata(storage: Array(taken), count: fieldCount)
         }
         return lastMetadata
     }
 }
 
 extension UnsafeRawBufferPointer {
-    /// Whether the bytes are those of `text`.
-    func `is`(_ text: StaticString) -> Bool {
+    /// Whether the bytes are those of `text`. Inlined, this compares a word or two and calls nothing.
+    @inline(__always) func `is`(_ text: StaticString) -> Bool {
         count == text.utf8CodeUnitCount && hasPrefix(text)
     }
 
     /// Whether the first bytes are those of `text`.
-    func hasPrefix(_ text: StaticString) -> Bool {
+    @inline(__always) func hasPrefix(_ text: StaticString) -> Bool {
         guard count >= text.utf8CodeUnitCount, let baseAddress else { return text.utf8CodeUnitCount == 0 }
         return memcmp(baseAddress, text.utf8Start, text.utf8CodeUnitCount) == 0
     }
@@ -128,13 +132,6 @@ extension UnsafeRawBufferPointer {
         guard count == other.count else { return false }
         guard let baseAddress, let base = other.baseAddress else { return true }
         return memcmp(baseAddress, base, count) == 0
-    }
-}
-
-extension [UInt8] {
-    /// Whether the bytes are those of `other`.
-    func hasSameBytes(as other: [UInt8]) -> Bool {
-        withUnsafeBytes { bytes in other.withUnsafeBytes { bytes.hasSameBytes(as: $0) } }
     }
 }
 

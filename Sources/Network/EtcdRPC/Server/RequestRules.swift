@@ -69,6 +69,18 @@ struct RequestRules {
 
     private static func isValue(_ value: UnsafeRawBufferPointer) -> Bool {
         let bytes = value.bindMemory(to: UInt8.self)
-        return value.isEmpty || nghttp2_check_header_value(bytes.baseAddress, bytes.count) != 0
+        return value.isEmpty || isPrintable(value)
+            || nghttp2_check_header_value(bytes.baseAddress, bytes.count) != 0
+    }
+
+    /// A quick yes for most values, since nghttp2 looks each byte up. False for those shorter than a vector.
+    private static func isPrintable(_ value: UnsafeRawBufferPointer) -> Bool {
+        let last = value.count - MemoryLayout<SIMD8<UInt8>>.size
+        guard last >= 0 else { return false }
+        var highest = value.loadUnaligned(fromByteOffset: last, as: SIMD8<UInt8>.self) &- 0x20
+        for offset in stride(from: 0, to: last, by: highest.scalarCount) {
+            highest = pointwiseMax(highest, value.loadUnaligned(fromByteOffset: offset, as: SIMD8<UInt8>.self) &- 0x20)
+        }
+        return highest.max() < 0x7f - 0x20
     }
 }
