@@ -6,7 +6,9 @@ extension BackendView {
     package var isCold: Bool { file.keyBucket.isCold }
 
     /// Whether the change can be read without waiting for the disk.
-    package func isCached(_ change: RevisionKey) -> Bool { change.withBytes { file.keyBucket.isCached($0) } }
+    package func isCached(_ change: RevisionKey) -> Bool {
+        change.main > firstUncommitted || change.withBytes { file.keyBucket.isCached($0) }
+    }
 
     /// See ``Residency/isCached(_:ask:)``.
     package func isCached(read hash: UInt64, ask: () -> Bool) -> Bool {
