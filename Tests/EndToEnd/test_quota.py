@@ -275,9 +275,7 @@ def test_requests_wait_for_a_member_that_is_behind(slow_disk):
         return status.raftIndex - status.raftAppliedIndex
 
     wait_until(lambda: behind() > 5000, "the follower to be behind")
-    read = follower.client.method("KV.Range").future(api().messages.RangeRequest(key=b"k"), timeout=90)
-    members = follower.client.method("Cluster.MemberList").future(api().messages.MemberListRequest(linearizable=True), timeout=90)
-    users = follower.client.method("Auth.UserList").future(api().messages.AuthUserListRequest(), timeout=90)
+    first = follower.client.method("KV.Range").future(api().messages.RangeRequest(key=b"k"), timeout=90)
     waiting = follower.client.method("KV.Put").future(api().messages.PutRequest(key=b"a", value=b"1"), timeout=60)
     wait_until(lambda: leader.get("a") == "1", "the put to be committed")
     assert not waiting.done()
@@ -285,8 +283,13 @@ def test_requests_wait_for_a_member_that_is_behind(slow_disk):
     # What asks nothing of the log is answered as before.
     assert follower.get("before", serializable=True) == "1"
     assert leader.get("k") == "6999"
-    # A write has the request timeout, and a read its caller's deadline.
-    assert "timed out" in waiting.exception().details() and not read.done()
+    read = follower.client.method("KV.Range").future(api().messages.RangeRequest(key=b"k"), timeout=90)
+    members = follower.client.method("Cluster.MemberList").future(api().messages.MemberListRequest(linearizable=True), timeout=90)
+    users = follower.client.method("Auth.UserList").future(api().messages.AuthUserListRequest(), timeout=90)
+    # As in etcd. Go's client repeats a read that fails so at another member. The timeout of later reads begins only now.
+    assert "timed out" in waiting.exception().details()
+    assert (first.exception().code().name, first.exception().details()) == ("UNAVAILABLE", "etcdserver: request timed out")
+    assert not read.done()
     mount.thaw()
     wait_until(lambda: behind() == 0, "the follower to catch up", 60.0)
     assert read.result().kvs[0].value == b"6999"

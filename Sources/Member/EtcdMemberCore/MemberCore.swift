@@ -383,7 +383,7 @@ package final class MemberCore {
         if reads.hasReady(applied: appliedIndex) { output.readyReads += reads.takeReady(applied: appliedIndex) }
         for token in reads.takeExpired(now: now) { output.failedReads.append((token, .timeout)) }
         for token in reads.takeUnapplied(now: now, applied: appliedIndex, timeout: settings.requestTimeout) {
-            output.failedReads.append((token, .timeoutWaitAppliedIndex))
+            output.failedReads.append((token, unappliedError))
         }
         physicalCompactions.respond(finished: applier.store.finishedCompaction, &output)
         expireMembershipChanges(now: now)
@@ -391,6 +391,13 @@ package final class MemberCore {
         prepareSnapshots(now: now)
         backupJournal?.noteTurn(of: self, now: now)
         replyBytes = 0
+    }
+
+    /// Why reads are given up while nothing is applied. Those of a member that is behind are made again while their callers wait.
+    /// If its log has hung for about as long, they fail as in etcd, and so their clients turn to another member.
+    private var unappliedError: EtcdError {
+        let hung = Int64(watchdog.presentWrite) * settings.electionMilliseconds / Int64(settings.electionTicks)
+        return hung + settings.electionMilliseconds >= settings.requestTimeout ? .timeout : .timeoutWaitAppliedIndex
     }
 
     /// Raft's part of ``process(now:)``, which does not touch the state machine. The rest of the output stays for that.

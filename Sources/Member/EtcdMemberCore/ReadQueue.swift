@@ -27,12 +27,10 @@ struct ReadQueue {
     private var rounds: [Round] = []
     /// How many of the oldest unconfirmed reads the running timeout is for.
     private var timed: (count: Int, deadline: Int64) = (0, .max)
-    /// The end of a timeout that begins now.
-    private var nextDeadline = Int64.max
     /// Confirmed reads by the index that they wait for, in ascending order.
-    private var confirmed: [(index: UInt64, tokens: [UInt64], deadline: Int64)] = []
-    /// The applied index, and when it last changed.
-    private var progress: (index: UInt64, at: Int64) = (0, 0)
+    private var confirmed: [(index: UInt64, tokens: [UInt64])] = []
+    /// How many of the oldest of them time out at `deadline`, unless more than `applied` is applied by then.
+    private var stuck: (applied: UInt64, rounds: Int, deadline: Int64) = (0, 0, .max)
     private var lastContext: UInt64
     /// When the leader was last asked; nil if it may have dropped the question.
     private var askedAt: Int64?
@@ -54,8 +52,7 @@ struct ReadQueue {
 
     /// Starts a timeout of so many milliseconds for all unconfirmed reads, unless one runs.
     mutating func noteTime(_ now: Int64, timeout: Int64) {
-        nextDeadline = now + timeout
-        if timed.count == 0 { timed = (rounds.reduce(unasked.count) { $0 + $1.tokens.count }, nextDeadline) }
+        if timed.count == 0 { timed = (rounds.reduce(unasked.count) { $0 + $1.tokens.count }, now + timeout) }
     }
 
     /// The context to ask the leader about now, if reads came since the last question or that was left without a response. With
@@ -81,7 +78,7 @@ struct ReadQueue {
         if answered == 0 { slowRounds += 1 }
         // Indexes only grow, so a later round never waits for less than an earlier one.
         let index = max(index, confirmed.last?.index ?? 0)
-        for position in 0..<answered { confirmed.append((index, rounds[position].tokens, nextDeadline)) }
+        for position in 0..<answered { confirmed.append((index, rounds[position].tokens)) }
         removeRounds(answered)
     }
 
@@ -137,13 +134,16 @@ struct ReadQueue {
         return tokens
     }
 
-    /// The confirmed reads that have timed out. While the member catches up they wait on, as in etcd: only one that has applied
-    /// nothing for `timeout` milliseconds gives them up, so that they do not gather without end.
+    /// The confirmed reads that have timed out. While the member catches up they wait on, as in etcd: their timeout begins anew
+    /// with each applied entry.
     mutating func takeUnapplied(now: Int64, applied: UInt64, timeout: Int64) -> [UInt64] {
-        if applied != progress.index { progress = (applied, now) }
-        guard now >= progress.at + timeout else { return [] }
-        let late = confirmed.prefix { now >= $0.deadline }
-        defer { confirmed.removeFirst(late.count) }
-        return late.flatMap(\.tokens)
+        var tokens: [UInt64] = []
+        if applied == stuck.applied, stuck.rounds > 0 {
+            guard now >= stuck.deadline else { return [] }
+            tokens = confirmed.prefix(stuck.rounds).flatMap(\.tokens)
+            confirmed.removeFirst(stuck.rounds)
+        }
+        stuck = (applied, confirmed.count, now + timeout)
+        return tokens
     }
 }

@@ -249,13 +249,19 @@ import Testing
             add 1
             ask 0: [1]
             confirm 1 at 5
+            late 0: []
             add 2
             ask 1000: [2]
             confirm 2 at 4
             late 1999: []
             late 2000: [1]
+            add 3
+            ask 2100: [3]
+            confirm 3 at 4
+            late 3999: []
+            late 4000: [2]
             applied 4: []
-            applied 5: [2]
+            applied 5: [3]
             empty: true
             """)
     }
