@@ -212,6 +212,40 @@ def test_a_member_without_a_leader_calls_no_token_invalid_that_may_be_new(cluste
 
 
 @pytest.mark.ours_only
+def test_a_new_token_keeps_no_read_at_a_member_that_is_cut_off(cluster_with):
+    """As in etcd, what needs the leader times out, so that its client tries another member. The rest waits for the token."""
+    cluster = cluster_with(OURS, OURS, OURS, **{"bcrypt-cost": 4})
+    *others, alone = cluster.leader(), *cluster.followers()
+    calls = UserCalls(others[0])
+    set_up(calls)
+    log_in(alone.endpoint, "root", "root")
+    client, messages = Client(alone.endpoint), api().messages
+    options = {"timeout": 100, "metadata": [("token", "madeUpmadeUptoke.999999")]}
+    get, put = messages.RangeRequest(key=b"k"), messages.PutRequest(key=b"k")
+    reads = [
+        ("KV.Range", get), ("KV.Txn", messages.TxnRequest(success=[messages.RequestOp(request_range=get)])),
+        ("Cluster.MemberList", messages.MemberListRequest(linearizable=True))]
+    rest = [
+        ("KV.Range", messages.RangeRequest(key=b"k", serializable=True)), ("KV.Put", put),
+        ("KV.Txn", messages.TxnRequest(success=[messages.RequestOp(request_put=put)])),
+        ("Cluster.MemberList", messages.MemberListRequest())]
+    try:
+        for other in others:
+            halt(other.process.pid)
+        waiting = [client.method(name).future(request, **options) for name, request in rest]
+        failing = [client.method(name).future(request, **options) for name, request in reads]
+        failing.append(client.method("Lease.LeaseKeepAlive")(iter([messages.LeaseKeepAliveRequest(ID=1)]), **options))
+        assert {Failure(call.code().name, call.details()) for call in failing} == {
+            Failure("UNAVAILABLE", "etcdserver: request timed out")}
+    finally:
+        for other in others:
+            os.kill(other.process.pid, signal.SIGCONT)
+    assert {Failure(call.code().name, call.details()) for call in waiting} == {UNKNOWN}
+    client.close()
+    calls.close()
+
+
+@pytest.mark.ours_only
 def test_a_late_member_tells_no_key_of_a_lease_that_its_asker_may_not_read(cluster_with):
     """The leader, which such a member asks, knows of a key that has just been attached; the member does not yet."""
     cluster = cluster_with(OURS, OURS, OURS, **{"bcrypt-cost": 4})

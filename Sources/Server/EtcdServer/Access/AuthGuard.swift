@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdApplier
 import EtcdAuth
 import EtcdRPC
 import NIOCore
@@ -58,12 +59,13 @@ final class AuthGuard: Sendable {
     /// `method`, which runs only for callers that may call it.
     func guarding(_ method: Method, at path: String) -> Method {
         let demand = Self.demand(of: path)
-        if demand == .nothing { return method }
+        guard demand != .nothing, let name = EtcdMethod(path: path) else { return method }
         switch method {
         case .unary(let body):
             return .unary { [batchers] call, message in
                 guard batchers.authority.isEnabled else { return body(call, message) }
-                batchers.whenTokenIsKnown(call) {
+                batchers.whenTokenIsKnown(call, timesOut: Self.needsLeaderFirst(name, message)) { error in
+                    if let error { return call.fail(Status(error)) }
                     let needed = demand == .alarm ? Self.demand(ofAlarm: message) : demand
                     if needed == .keys { return body(call, message) }
                     batchers.admit(call, { state, caller throws(EtcdError) in try Self.check(needed, state, caller) }) {
@@ -76,10 +78,26 @@ final class AuthGuard: Sendable {
                 let authority = batchers.authority
                 guard authority.isEnabled else { return open(call) }
                 if authority.isAhead(call) {
-                    return WaitingStream(call, batchers) { Self.open(open, call, demand, authority) }
+                    return WaitingStream(call, batchers, timesOut: Self.needsLeaderFirst(name, [])) {
+                        Self.open(open, call, demand, authority)
+                    }
                 }
                 return Self.open(open, call, demand, authority)
             }
+        }
+    }
+
+    /// Whether etcd turns to the leader before it looks at the token. Such a call times out on a member that is cut off or hung,
+    /// however new its token is, and its client tries another. Any other waits.
+    private static func needsLeaderFirst(_ method: EtcdMethod, _ message: [UInt8]) -> Bool {
+        switch method {
+        case .leaseKeepAlive, .rangeStream: true
+        case .range: message.withUnsafeBytes { try? RangeRequest(decoding: $0) }?.serializable == false
+        case .memberList: (try? Etcdserverpb_MemberListRequest(serializedBytes: message))?.linearizable == true
+        case .txn:
+            message.withUnsafeBytes { try? TxnRequest(decoding: $0) }
+                .map { TxnQuery.isReadOnly($0) && !TxnQuery.isSerializable($0) } ?? false
+        default: false
         }
     }
 
@@ -122,12 +140,14 @@ private final class WaitingStream: StreamHandler, @unchecked Sendable {
     private var isHalfClosed = false
     private var isOver = false
 
-    init(_ call: StreamCall, _ batchers: RequestBatchers, open: @escaping () -> any StreamHandler) {
+    init(_ call: StreamCall, _ batchers: RequestBatchers, timesOut: Bool, open: @escaping () -> any StreamHandler) {
         self.call = call
         // At most one flow-control window of requests can still arrive.
         call.pauseReading()
         nonisolated(unsafe) let open = open
-        batchers.whenTokenIsKnown(call) { [self] in begin(open) }
+        batchers.whenTokenIsKnown(call, timesOut: timesOut) { [self] error in
+            if let error { call.finish(Status(error)) } else { begin(open) }
+        }
     }
 
     private func begin(_ open: () -> any StreamHandler) {

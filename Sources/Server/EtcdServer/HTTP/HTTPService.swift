@@ -148,7 +148,7 @@ final class HTTPService: Sendable {
     private func setLogLevel(_ call: HTTPCall) {
         audit?.follow(call)
         guard call.request.method == "PUT" else { return call.respond(.methodNotAllowed("PUT")) }
-        batchers.whenTokenIsKnown(call) { [batchers] in
+        batchers.whenTokenIsKnown(call) { [batchers] _ in
             do throws(EtcdError) {
                 try batchers.authority.permit(call) { state, caller throws(EtcdError) in try state.requireRoot(caller) }
                 call.respond(Self.setLogLevel(call.request))

@@ -11,14 +11,19 @@ extension RequestBatchers {
     /// A client gets its token only after the token's log entry is applied where it logged in. So if this member still
     /// does not know the token after it has applied everything that was committed when the call arrived, the token was
     /// never issued. This takes one linearizable read, which all calls of that moment share, whatever index their
-    /// tokens name: made-up tokens delay no other calls. A read that fails proves nothing, so the call waits for another.
-    func whenTokenIsKnown(_ call: some Identifiable, _ body: @escaping @Sendable () -> Void) {
-        guard authority.isAhead(call) else { return body() }
-        self[call.eventLoop].readLinearizably { [self] view in
-            if case .failure(let error) = view, error != .stopped, call.isAwaited {
-                whenTokenIsKnown(call, body)
-            } else {
-                body()
+    /// tokens name: made-up tokens delay no other calls. A read that fails proves nothing, so the call waits for another,
+    /// unless it `timesOut` with this one. Then `body` gets that error.
+    func whenTokenIsKnown(
+        _ call: some Identifiable, timesOut: @autoclosure () -> Bool = false,
+        _ body: @escaping @Sendable (EtcdError?) -> Void
+    ) {
+        guard authority.isAhead(call) else { return body(nil) }
+        self[call.eventLoop].readLinearizably { [self, timesOut = timesOut()] view in
+            switch view {
+            case .failure(.timeout) where timesOut: body(.timeout)
+            case .failure(let error) where error != .stopped && call.isAwaited:
+                whenTokenIsKnown(call, timesOut: timesOut, body)
+            default: body(nil)
             }
             self[call.eventLoop].flush()
         }
