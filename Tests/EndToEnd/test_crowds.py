@@ -148,7 +148,8 @@ def test_reads_at_a_revision_that_wait_for_memory_outlast_its_compaction(member_
 def test_hashes_whose_callers_have_left_are_not_computed(member_with, method, metric):
     member = member_with(None).start()
     client = Client(member.endpoint)
-    assert outcomes(at_once(client, "KV.Put", [{"key": b"%d" % key, "value": bytes(1_000_000)} for key in range(100)])) == {"OK": 100}
+    puts = [{"key": b"%d" % key, "value": bytes(1_000_000)} for key in range(100)]
+    assert outcomes(at_once(client, "KV.Put", puts)) == {"OK": 100}
     calls = at_once(client, f"Maintenance.{method}", [{}] * 500)
     calls[0].result()
     for call in calls:
