@@ -12,12 +12,15 @@ import Testing
         [(0, .none, .refuses), (100, .leader, .takes)],
         // A silent leader was believed in for an election timeout already.
         [(0, .leader, .takes), (1_000, .none, .refuses), (3_999, .none, .refuses), (4_000, .none, .endsStreams)],
+        // Late in a sample's interval, that takes little more than two.
+        [(0, .leader, .takes), (1_900, .none, .refuses), (3_999, .none, .refuses), (4_000, .none, .endsStreams)],
         // A fast failover refuses nobody.
         [(0, .leader, .takes), (100, .ended, .takes), (1_100, .none, .takes), (1_200, .leader, .takes)],
         // Unless no election succeeds.
-        [(100, .ended, .takes), (2_099, .none, .takes), (2_100, .none, .refuses), (3_100, .none, .endsStreams)],
+        [(100, .ended, .takes), (2_099, .none, .takes), (2_100, .none, .refuses), (3_999, .none, .refuses)],
+        [(100, .ended, .takes), (4_000, .none, .endsStreams)],
         // One failover leaves nothing over for the next loss.
-        [(100, .ended, .takes), (200, .leader, .takes), (300, .none, .refuses), (3_299, .none, .refuses)],
+        [(100, .ended, .takes), (200, .leader, .takes), (300, .none, .refuses), (2_999, .none, .refuses)],
     ]
 
     @Test(arguments: stories.indices)
