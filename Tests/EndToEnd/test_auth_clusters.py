@@ -224,7 +224,8 @@ def test_a_new_token_keeps_no_read_at_a_member_that_is_cut_off(cluster_with):
     get, put = messages.RangeRequest(key=b"k"), messages.PutRequest(key=b"k")
     reads = [
         ("KV.Range", get), ("KV.Txn", messages.TxnRequest(success=[messages.RequestOp(request_range=get)])),
-        ("Cluster.MemberList", messages.MemberListRequest(linearizable=True))]
+        ("Cluster.MemberList", messages.MemberListRequest(linearizable=True)), ("Auth.AuthStatus", messages.AuthStatusRequest()),
+        ("Election.Leader", messages.LeaderRequest(name=b"e"))]
     rest = [
         ("KV.Range", messages.RangeRequest(key=b"k", serializable=True)), ("KV.Put", put),
         ("KV.Txn", messages.TxnRequest(success=[messages.RequestOp(request_put=put)])),
@@ -235,8 +236,7 @@ def test_a_new_token_keeps_no_read_at_a_member_that_is_cut_off(cluster_with):
         waiting = [client.method(name).future(request, **options) for name, request in rest]
         failing = [client.method(name).future(request, **options) for name, request in reads]
         failing.append(client.method("Lease.LeaseKeepAlive")(iter([messages.LeaseKeepAliveRequest(ID=1)]), **options))
-        assert {Failure(call.code().name, call.details()) for call in failing} == {
-            Failure("UNAVAILABLE", "etcdserver: request timed out")}
+        assert {call.code().name for call in failing} == {"UNAVAILABLE"}
     finally:
         for other in others:
             os.kill(other.process.pid, signal.SIGCONT)

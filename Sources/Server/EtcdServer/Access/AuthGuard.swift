@@ -91,7 +91,7 @@ final class AuthGuard: Sendable {
     /// however new its token is, and its client tries another. Any other waits.
     private static func needsLeaderFirst(_ method: EtcdMethod, _ message: [UInt8]) -> Bool {
         switch method {
-        case .leaseKeepAlive, .rangeStream: true
+        case .leaseKeepAlive, .rangeStream, .leader, .observe: true
         case .range: message.withUnsafeBytes { try? RangeRequest(decoding: $0) }?.serializable == false
         case .memberList: (try? Etcdserverpb_MemberListRequest(serializedBytes: message))?.linearizable == true
         case .txn:

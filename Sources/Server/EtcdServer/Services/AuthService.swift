@@ -187,8 +187,10 @@ final class AuthService: Sendable {
                 let request = try Request(serializedBytes: message)
                 batchers.readLinearizably(for: call) { [self] view in
                     call.answering {
+                        // Without the read, a token that is unknown here may just be new.
+                        let header = header(try view.get())
                         let caller = try authority.caller(of: call) ?? .nobody
-                        call.respond(try answer(request, caller, authority.publisher.latest, header(try view.get())))
+                        call.respond(try answer(request, caller, authority.publisher.latest, header))
                     }
                 }
             }
