@@ -300,7 +300,8 @@ def test_a_read_of_few_pairs_asks_the_disk_about_once_for_each(directory, size):
         member.start()
         for fields in ({}, {"range_end": b"k0", "limit": 1}):
             slow_reads.uncache(member.process.pid, member.data_dir / "member/snap/db")
-            disk.slow_down(0, 0)
+            # A member notices at its next tick that it reads from the disk. An instant disk would serve most gets before that.
+            disk.slow_down(0.5, 0)
             before = disk.reads
             for number in range(0, 2000, 20):
                 assert len(member.ask("KV.Range", key=b"k/%04d" % number, **fields).kvs) == 1
