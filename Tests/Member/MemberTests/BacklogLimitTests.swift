@@ -23,6 +23,17 @@ import Testing
         #expect(limit.lastTooOld == lastTooOld)
     }
 
+    /// A file of 100,000 bytes is worth the last 1,000 entries, and a stretch has fewer than 30.
+    @Test(arguments: [1, 10, 300, 700, 2_100] as [UInt64])
+    func theLimitDoesNotDependOnWhenCommitsFall(entriesPerCommit: UInt64) {
+        var limit = BacklogLimit()
+        for index in UInt64(1)...2_100 {
+            limit.applied(index, bytes: 100, isCompacting: false)
+            if index % entriesPerCommit == 0 { limit.note(index: index, fileSize: 100_000, quota: 0) }
+        }
+        #expect((1_100..<1_130).contains(limit.lastTooOld))
+    }
+
     @Test func aLargeBacklogMustNotCostTheFollowersDiskMoreThanASnapshot() {
         var limit = BacklogLimit()
         for index in UInt64(1)...9 {

@@ -16,15 +16,21 @@ struct BacklogLimit {
 
     private var closed: [Stretch] = []
     private var open = Stretch()
+    /// The file's last size, and the bytes that were applied since.
+    private var measured = (fileSize: 0, bytesSince: 0)
     /// A follower that lacks this entry is better served by a snapshot.
     private(set) var lastTooOld: UInt64 = 0
 
     private var lastBesideCompaction: UInt64 = 0
 
     mutating func applied(_ index: UInt64, bytes: Int, isCompacting: Bool) {
-        open.bytes += bytes
+        (open.last, open.bytes) = (index, open.bytes + bytes)
+        measured.bytesSince += bytes
         if isCompacting { lastBesideCompaction = index }
+        if open.bytes > (measured.fileSize + measured.bytesSince) / Self.stretchesPerFile { closeStretch() }
     }
+
+    private mutating func closeStretch() { closed.append(exchange(&open, with: Stretch(fileSize: measured.fileSize))) }
 
     /// Whether a follower whose file may grow by `room` can take the entries from `next` on. Only it knows that, since each member is
     /// defragmented by itself. etcd does not tell, but without a compaction its file grows as if it had never left.
@@ -39,14 +45,15 @@ struct BacklogLimit {
     /// The file has this size with the entries up to `index`. A `quota` of 0 or less is none.
     mutating func note(index: UInt64, fileSize: Int, quota: Int) {
         (open.last, open.fileSize) = (index, max(open.fileSize, fileSize))
+        measured = (fileSize, 0)
         var (bytes, peak) = (open.bytes, open.fileSize)
         // A follower writes entries twice, to its WAL and to `db`, and a snapshot once.
         var fits: Bool {
             bytes <= min(fileSize, (fileSize + Self.snapshotCost) / 2)
                 && (quota <= 0 || peak + Self.growth(by: bytes) <= quota)
         }
-        if !fits || open.bytes > fileSize / Self.stretchesPerFile {
-            closed.append(exchange(&open, with: Stretch(fileSize: fileSize)))
+        if !fits {
+            closeStretch()
             bytes = 0
         }
         for place in closed.indices.reversed() {
