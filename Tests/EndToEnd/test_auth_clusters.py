@@ -1,6 +1,7 @@
 """Auth with several members: three of ours, ours mixed with genuine etcd 3.4 and 3.5, and data directories that travel."""
 
 import json
+import contextlib
 import os
 import random
 import signal
@@ -179,70 +180,70 @@ def test_made_up_tokens_keep_no_login_from_being_known(cluster_with):
     calls.close()
 
 
-@pytest.mark.ours_only
-def test_a_member_without_a_leader_calls_no_token_invalid_that_may_be_new(cluster_with):
-    """It cannot know whether the others have issued it, so the call waits until it can."""
+NEW_TOKEN = {"timeout": 100, "metadata": [("token", "madeUpmadeUptoke.999999")]}
+
+
+@contextlib.contextmanager
+def halted(members):
+    try:
+        for member in members:
+            halt(member.process.pid)
+        yield
+    finally:
+        for member in members:
+            os.kill(member.process.pid, signal.SIGCONT)
+
+
+@pytest.fixture
+def follower_with_auth(cluster_with):
+    """A client of a follower, root's token there, and the other members."""
     cluster = cluster_with(OURS, OURS, OURS, **{"bcrypt-cost": 4})
     *others, alone = cluster.leader(), *cluster.followers()
-    calls = UserCalls(others[0])
-    set_up(calls)
-    client, known = Client(alone.endpoint), [("token", log_in(alone.endpoint, "root", "root"))]
+    with contextlib.closing(UserCalls(others[0])) as calls, contextlib.closing(Client(alone.endpoint)) as client:
+        set_up(calls)
+        yield client, [("token", log_in(alone.endpoint, "root", "root"))], others
+
+
+@pytest.mark.ours_only
+def test_a_member_without_a_leader_calls_no_token_invalid_that_may_be_new(follower_with_auth):
+    """It cannot know whether the others have issued it, so the call waits until it can."""
+    client, known, others = follower_with_auth
 
     def leader() -> int:
         return client.method("Maintenance.Status")(api().messages.StatusRequest(), timeout=30, metadata=known).leader
 
     assert leader() != 0
-    pool = ThreadPoolExecutor(1)
-    try:
-        for other in others:
-            halt(other.process.pid)
-        renewals = client.method("Lease.LeaseKeepAlive")(
-            iter([api().messages.LeaseKeepAliveRequest(ID=1)]), timeout=100, metadata=[("token", "madeUpmadeUptoke.999999")])
+    with ThreadPoolExecutor(1) as pool, halted(others):
+        renewals = client.method("Lease.LeaseKeepAlive")(iter([api().messages.LeaseKeepAliveRequest(ID=1)]), **NEW_TOKEN)
         answer = pool.submit(list, renewals)
         wait_until(lambda: leader() == 0, "the leader to be lost")
         # This response comes behind any that the loss has brought the stream.
         assert leader() == 0 and not answer.done()
-    finally:
-        for other in others:
-            os.kill(other.process.pid, signal.SIGCONT)
-    pool.shutdown()
     assert Failure(renewals.code().name, renewals.details()) == UNKNOWN
-    client.close()
-    calls.close()
 
 
 @pytest.mark.ours_only
-def test_a_new_token_keeps_no_read_at_a_member_that_is_cut_off(cluster_with):
+def test_a_new_token_keeps_no_read_at_a_member_that_is_cut_off(follower_with_auth):
     """As in etcd, what needs the leader times out, so that its client tries another member. The rest waits for the token."""
-    cluster = cluster_with(OURS, OURS, OURS, **{"bcrypt-cost": 4})
-    *others, alone = cluster.leader(), *cluster.followers()
-    calls = UserCalls(others[0])
-    set_up(calls)
-    log_in(alone.endpoint, "root", "root")
-    client, messages = Client(alone.endpoint), api().messages
-    options = {"timeout": 100, "metadata": [("token", "madeUpmadeUptoke.999999")]}
+    (client, _, others), messages = follower_with_auth, api().messages
     get, put = messages.RangeRequest(key=b"k"), messages.PutRequest(key=b"k")
+    local = messages.RangeRequest(key=b"k", serializable=True)
     reads = [
         ("KV.Range", get), ("KV.Txn", messages.TxnRequest(success=[messages.RequestOp(request_range=get)])),
         ("Cluster.MemberList", messages.MemberListRequest(linearizable=True)), ("Auth.AuthStatus", messages.AuthStatusRequest()),
         ("Election.Leader", messages.LeaderRequest(name=b"e"))]
     rest = [
-        ("KV.Range", messages.RangeRequest(key=b"k", serializable=True)), ("KV.Put", put),
+        ("KV.Range", local), ("KV.Put", put),
         ("KV.Txn", messages.TxnRequest(success=[messages.RequestOp(request_put=put)])),
         ("Cluster.MemberList", messages.MemberListRequest())]
-    try:
-        for other in others:
-            halt(other.process.pid)
-        waiting = [client.method(name).future(request, **options) for name, request in rest]
-        failing = [client.method(name).future(request, **options) for name, request in reads]
-        failing.append(client.method("Lease.LeaseKeepAlive")(iter([messages.LeaseKeepAliveRequest(ID=1)]), **options))
+    with halted(others):
+        waiting = [client.method(name).future(request, **NEW_TOKEN) for name, request in rest]
+        waiting.append(client.method("KV.RangeStream")(local, **NEW_TOKEN))
+        failing = [client.method(name).future(request, **NEW_TOKEN) for name, request in reads]
+        failing.append(client.method("KV.RangeStream")(get, **NEW_TOKEN))
+        failing.append(client.method("Lease.LeaseKeepAlive")(iter([messages.LeaseKeepAliveRequest(ID=1)]), **NEW_TOKEN))
         assert {call.code().name for call in failing} == {"UNAVAILABLE"}
-    finally:
-        for other in others:
-            os.kill(other.process.pid, signal.SIGCONT)
     assert {Failure(call.code().name, call.details()) for call in waiting} == {UNKNOWN}
-    client.close()
-    calls.close()
 
 
 @pytest.mark.ours_only

@@ -61,6 +61,7 @@ final class MemberProcess {
     var mistakes = MistakeMemory()
     /// The last applied entry when the next one last began to wait for a compaction, and that time.
     var braked = (index: UInt64.max, since: Int64(0))
+    var leaderlessSince: Int64?
     var download: SnapshotDownload?
     private(set) var brakePeriod: Int64 = 0
     /// By member, an entry that it may have lacked at the last purge that found it connected.
@@ -362,6 +363,7 @@ final class MemberProcess {
         if orders.applied.restored { followRestoration() }
         deliver(orders.answers)
         if orders.hasTicked { checkWaiting() }
+        if orders.hasTicked || orders.applied.leaderChanged { followLeaderAbsence() }
         for (batch, error) in orders.reads { reads.removeValue(forKey: batch.ticket)?(error) }
         for renewal in orders.renewals { answer(renewal) }
         followRequests(orders)

@@ -2,11 +2,14 @@ import EtcdAPI
 import EtcdApplier
 import EtcdAuth
 import EtcdMVCC
+import EtcdMemberCore
 
 /// Reads of keys, as the server's service for them answers: at once, or in chunks from a view that it holds meanwhile.
 extension MemberProcess {
     /// One in so many reads is answered as a large one is.
     private static let largeOneIn = 4
+    /// In milliseconds; more than the request timeout.
+    private static let callersDeadline: Int64 = 9_000
 
     /// Answers a range, without asking others when it is serializable.
     func range(_ request: RangeRequest, as login: Login = .root, reply: @escaping (Reply) -> Void) {
@@ -63,13 +66,25 @@ extension MemberProcess {
         }
         if isSerializable || makes(.readsLocally) || makes(.readsWithoutQuorum) && core.isLeader { return answerNow() }
         let known = UInt64(world.observer.committed.count)
-        confirmRead { [self] error in
+        // Some have a new token. On a bad day no caller gives up.
+        let retry = world.lasting == nil && random.one(in: 4) ? random.pick(ReadRetry.allCases) : .catchUp
+        confirmRead(retrying: retry, until: world.lasting == nil ? now + Self.callersDeadline : .max) {
+            [self] error in
             if let error { return reply(.failure(error)) }
             world.recorder.check(
                 core.appliedIndex >= known,
                 "m\(machine.number) answers a read after entry \(core.appliedIndex), though \(known) was committed before it"
             )
             answerNow()
+        }
+    }
+
+    /// Reads again after each failure that `retry` covers.
+    func confirmRead(retrying retry: ReadRetry, until deadline: Int64, _ body: @escaping (EtcdError?) -> Void) {
+        confirmRead { [self] error in
+            guard let error, retry.covers(error), now < deadline else { return body(error) }
+            world.recorder.note(.readAgain, machine.number, 0, 0, 0, "\(error)")
+            confirmRead(retrying: retry, until: deadline, body)
         }
     }
 

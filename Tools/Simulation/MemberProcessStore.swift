@@ -63,6 +63,7 @@ extension MemberProcess {
     private func standIn(for events: [MemberLoop.Event]) {
         for case .proposals(let batch) in events { noteTaken(batch) }
         carryOut(loop.standIn(events.map(observed), at: now))
+        if isAlive { followLeaderAbsence() }
     }
 
     /// Now and then keeps the last of Raft's events for a stand-in within the turn.

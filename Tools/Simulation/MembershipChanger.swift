@@ -64,8 +64,11 @@ final class MembershipChanger {
         look()
     }
 
+    func stop() { isWatching = false }
+
     private func look() {
         world.simulator.after(random.delay(around: 100_000)) { [self] in
+            guard isWatching else { return }
             if let cluster = world.newestCluster { follow(cluster) }
             look()
         }

@@ -83,6 +83,7 @@ package struct Simulation {
         if world.recorder.violation == nil, !hasLostMajority { world.backup?.finish() }
         if world.recorder.violation == nil, !hasLostMajority { compareMembers() }
         world.injuries.checkDamagedFiles()
+        if world.recorder.violation == nil, !hasLostMajority { addInHaste() }
         let needsLog =
             world.recorder.violation == nil
             && world.history.check(by: world.observer.model, at: world.simulator.now, world.recorder)
@@ -198,6 +199,16 @@ package struct Simulation {
             + "leases \(world.observer.model.leases.keys.sorted()), alarms \(world.observer.model.alarms.sorted()), "
             + "revision \(world.observer.model.revision), injured \(world.machines.filter(\.isInjured).map(\.number)), "
             + "bytes in use, in the file and allowed \(sizes)"
+    }
+
+    /// Last of all, since it leaves voters that never run. One member alone may take a second, as in etcd.
+    private func addInHaste() {
+        guard world.members.count > 1, world.members[0].configuration.strictReconfigurationCheck else { return }
+        world.membership.stop()
+        let hasty = HastyOperator(world: world)
+        hasty.begin()
+        let isAnswered = runUntil(SimulationSettings.maximumSettling) { hasty.isDone }
+        world.recorder.check(isAnswered, "overlapping additions of members are left without a response")
     }
 
     // MARK: The members at the end

@@ -7,6 +7,7 @@ final class ProgressObserver {
         case smallWrite = "a small write"
         case largeWrite = "a large write"
         case read = "a read"
+        case strandedRead = "a read where the log hangs"
         case renewal = "a renewal"
         case replacement = "the replacement of a leader"
         case revocation = "the end of an abandoned lease"
@@ -34,6 +35,8 @@ final class ProgressObserver {
     private var term: UInt64
     /// The machine whose disk has stopped, when it did, and when another took over.
     private(set) var stall: (machine: SimulatedMachine, since: Mark, replaced: Mark?)?
+    /// When a read began there that has no response yet.
+    private var strandedRead: Mark?
     /// The most that each demand has used of its bound, in percent.
     private(set) var usedShares: [String: Int] = [:]
 
@@ -166,8 +169,26 @@ final class ProgressObserver {
         beginHoldUp()
     }
 
+    /// A read must fail in time on a member whose log hangs, so that its client turns to another.
+    private func strandRead() {
+        guard let process = stall?.machine.process else { return }
+        strandedRead = mark
+        waiting += 1
+        process.later(0) { [self] in
+            process.confirmRead(retrying: .elections, until: .max) { [self] _ in
+                (strandedRead, waiting) = (nil, waiting - 1)
+            }
+        }
+    }
+
     /// To be called often.
     func checkLeader() {
+        if let start = strandedRead, let process = stall?.machine.process {
+            // Each may follow a timeout that was running: first to be confirmed, then to be applied.
+            let bound =
+                4 * process.core.settings.requestTimeout * 1_000 + process.core.settings.electionMilliseconds * 1_000
+            check(.strandedRead, took: time(since: start), of: bound, "on m\(process.machine.number)")
+        }
         guard let stall, stall.replaced == nil else {
             return world.recorder.check(
                 leader.core.isLeader && leader.core.term == term,
@@ -182,6 +203,7 @@ final class ProgressObserver {
         (leader, term) = (next, next.core.term)
         endHoldUp()
         self.stall?.replaced = mark
+        if stall.machine.diskSpeed.isStopped { strandRead() }
     }
 }
 

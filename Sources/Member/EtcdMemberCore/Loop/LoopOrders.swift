@@ -39,7 +39,6 @@ extension MemberLoop {
         package var errands: [Errand] = []
         package var renewals: [RenewalAnswer] = []
         package var replies: [() -> Void] = []
-        package var leaderEnded = false
     }
 
     /// The second half of what a turn orders, in the order of the fields.

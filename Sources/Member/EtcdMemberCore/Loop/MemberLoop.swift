@@ -63,6 +63,7 @@ package final class MemberLoop {
     var membership = MembershipCalls()
     var defragmentations = DefragmentationCalls()
     var failover = Failover()
+    package internal(set) var leaderAbsence: LeaderAbsence
     var autopilot: AutopilotDuties
     /// What waits until this member, whose disk has failed, no longer leads.
     var afterHandover: AfterHandover?
@@ -103,11 +104,14 @@ package final class MemberLoop {
         compactions = CompactionSteps(configuration, checkInterval: pace.autoCompactionCheck)
         autopilot = AutopilotDuties(core, configuration, pace: pace.autopilot, now: now)
         let election = core.settings.electionMilliseconds
+        leaderAbsence = LeaderAbsence(electionMilliseconds: election)
         leases = LeaseCalls(core.settings)
         renewals = LeaseRenewals(LeaseClock(heartbeat: intervals.heartbeat, election: election, now: now))
         integrity = Integrity(configuration.corruptionChecks)
         storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
         core.lastOverview = overview
+        // A stand-in may respond to a heartbeat before the first turn has got that far.
+        core.measureRoom()
     }
 
     // MARK: Input
@@ -155,7 +159,10 @@ package final class MemberLoop {
         case .unreachable(let peer):
             core.reportUnreachable(peer)
             if peer == core.leader { requests.forgetFlights() }
-        case .gone(let peer): if core.processEnded(of: peer, now: now) { note(.leaderEnded(peer)) }
+        case .gone(let peer):
+            guard core.processEnded(of: peer, now: now) else { return }
+            leaderAbsence.note(hasLeader: core.leader != 0, leaderEnded: true, now: now)
+            note(.leaderEnded(peer))
         // It may be another process, with another log. Raft probes it then, and a probe tells the leader's history.
         case .connected(let peer): core.reportUnreachable(peer)
         case .snapshotReported(let peer, let succeeded): core.finishSnapshot(to: peer, succeeded: succeeded)
@@ -250,6 +257,7 @@ package final class MemberLoop {
             uncompacted.keep(view.hashes, until: now + core.settings.requestTimeout)
         }
         core.lastOverview = overview
+        if pending.hasTicked || output.leaderChanged { leaderAbsence.note(hasLeader: core.leader != 0, now: now) }
         if output.restored { followRestoration() }
         failStranded(&output)
         run { membership.follow(output, &$0) }

@@ -58,7 +58,7 @@ extension MemberLoop {
         let mayUseStore = exchange(&core.mayUseStore, with: false)
         isStandingIn = true
         defer { (core.mayUseStore, isStandingIn) = (mayUseStore, false) }
-        let (orderedErrands, noted) = (pending.errands.count, pending.notes.count)
+        let orderedErrands = pending.errands.count
         for event in events {
             invariant(event.isForStandIn, "a stand-in was given an event for the state machine")
             take(event)
@@ -78,6 +78,7 @@ extension MemberLoop {
         requests.propose(to: core, now: now, stamp: stamp)
         let (messages, appends) = core.processRaft(now: now)
         order(messages: messages, appends: appends)
+        leaderAbsence.note(hasLeader: core.leader != 0, now: now)
         if !core.isLeader {
             // What it took while it led goes to its successor.
             var abandoned: [Renewal] = []
@@ -95,7 +96,6 @@ extension MemberLoop {
         dispatch.renewals = exchange(&pending.renewals, with: [])
         dispatch.answers = answers
         dispatch.replies = exchange(&pending.replies, with: [])
-        dispatch.leaderEnded = pending.notes[noted...].contains(where: \.isLeaderEnded)
         return dispatch
     }
 }

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
+import EtcdMemberCore
 import EtcdRPC
 import NIOCore
 
@@ -64,7 +65,7 @@ final class AuthGuard: Sendable {
         case .unary(let body):
             return .unary { [batchers] call, message in
                 guard batchers.authority.isEnabled else { return body(call, message) }
-                batchers.whenTokenIsKnown(call, timesOut: Self.needsLeaderFirst(name, message)) { error in
+                batchers.whenTokenIsKnown(call, retrying: Self.retry(name, message)) { error in
                     if let error { return call.fail(Status(error)) }
                     let needed = demand == .alarm ? Self.demand(ofAlarm: message) : demand
                     if needed == .keys { return body(call, message) }
@@ -78,21 +79,22 @@ final class AuthGuard: Sendable {
                 let authority = batchers.authority
                 guard authority.isEnabled else { return open(call) }
                 if authority.isAhead(call) {
-                    return WaitingStream(call, batchers, timesOut: Self.needsLeaderFirst(name, [])) {
-                        Self.open(open, call, demand, authority)
-                    }
+                    return WaitingStream(call, name, batchers) { Self.open(open, call, demand, authority) }
                 }
                 return Self.open(open, call, demand, authority)
             }
         }
     }
 
-    /// Whether etcd turns to the leader before it looks at the token. Such a call times out on a member that is cut off or hung,
-    /// however new its token is, and its client tries another. Any other waits.
+    /// How long a call waits for its token: without end, unless etcd turns to the leader before it looks at the token.
+    static func retry(_ method: EtcdMethod, _ message: [UInt8]) -> ReadRetry {
+        needsLeaderFirst(method, message) ? .elections : .outages
+    }
+
     private static func needsLeaderFirst(_ method: EtcdMethod, _ message: [UInt8]) -> Bool {
         switch method {
-        case .leaseKeepAlive, .rangeStream, .leader, .observe: true
-        case .range: message.withUnsafeBytes { try? RangeRequest(decoding: $0) }?.serializable == false
+        case .leaseKeepAlive, .leader, .observe: true
+        case .range, .rangeStream: message.withUnsafeBytes { try? RangeRequest(decoding: $0) }?.serializable == false
         case .memberList: (try? Etcdserverpb_MemberListRequest(serializedBytes: message))?.linearizable == true
         case .txn:
             message.withUnsafeBytes { try? TxnRequest(decoding: $0) }
@@ -127,51 +129,4 @@ final class AuthGuard: Sendable {
         let request = try? Etcdserverpb_AlarmRequest(serializedBytes: message)
         return request?.action == .get ? .login : .root
     }
-}
-
-/// A stream whose client has just logged in at another member. Its requests are buffered until this member knows the
-/// token.
-///
-/// Used only on its event loop.
-private final class WaitingStream: StreamHandler, @unchecked Sendable {
-    private let call: StreamCall
-    private var inner: (any StreamHandler)?
-    private var messages: [[UInt8]] = []
-    private var isHalfClosed = false
-    private var isOver = false
-
-    init(_ call: StreamCall, _ batchers: RequestBatchers, timesOut: Bool, open: @escaping () -> any StreamHandler) {
-        self.call = call
-        // At most one flow-control window of requests can still arrive.
-        call.pauseReading()
-        nonisolated(unsafe) let open = open
-        batchers.whenTokenIsKnown(call, timesOut: timesOut) { [self] error in
-            if let error { call.finish(Status(error)) } else { begin(open) }
-        }
-    }
-
-    private func begin(_ open: () -> any StreamHandler) {
-        guard !isOver else { return }
-        let inner = open()
-        self.inner = inner
-        for message in messages { inner.received(message) }
-        messages = []
-        if isHalfClosed { inner.halfClosed() }
-        call.resumeReading()
-    }
-
-    func received(_ message: [UInt8]) {
-        if let inner { inner.received(message) } else { messages.append(message) }
-    }
-
-    func halfClosed() {
-        if let inner { inner.halfClosed() } else { isHalfClosed = true }
-    }
-
-    func cancelled(_ reason: CancelReason) {
-        isOver = true
-        inner?.cancelled(reason)
-    }
-
-    func writable() { inner?.writable() }
 }

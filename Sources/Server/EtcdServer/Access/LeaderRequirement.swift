@@ -1,18 +1,14 @@
 import EtcdAPI
+import EtcdMemberCore
 import EtcdRPC
 import Synchronization
 
 /// Guards calls that require a member with a leader (metadata `hasleader: true`, which etcd's clients call
 /// `WithRequireLeader`). ``LeaderAbsence`` says when they are refused and when open streams end.
 final class LeaderRequirement: Sendable {
-    private let absence: Mutex<LeaderAbsence>
     private let streams = OpenStreams()
     /// ``LeaderAbsence/takesCalls``, which every call reads.
     private let isOpen = Atomic(false)
-
-    init(electionMilliseconds: Int64) {
-        absence = Mutex(LeaderAbsence(electionMilliseconds: electionMilliseconds))
-    }
 
     /// `method`, which refuses calls that require a leader while there is none. As in etcd, one that was admitted may go on with its
     /// parts, so a lock's waiter outlasts an election.
@@ -38,14 +34,10 @@ final class LeaderRequirement: Sendable {
         }
     }
 
-    /// Records at `now` whether there is a leader; called at every tick and every change of the leader.
-    func note(hasLeader: Bool, leaderEnded: Bool, now: Int64) {
-        let endsStreams = absence.withLock { absence in
-            absence.note(hasLeader: hasLeader, leaderEnded: leaderEnded, now: now)
-            isOpen.store(absence.takesCalls, ordering: .relaxed)
-            return absence.endsStreams
-        }
-        if endsStreams { streams.endAll(with: Status(.noLeader)) }
+    /// To be called at every tick and every change of the leader.
+    func follow(_ absence: LeaderAbsence) {
+        isOpen.store(absence.takesCalls, ordering: .relaxed)
+        if absence.endsStreams { streams.endAll(with: Status(.noLeader)) }
     }
 
     private var takesCalls: Bool { isOpen.load(ordering: .relaxed) }

@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdAuth
+import EtcdMemberCore
 import EtcdRPC
 import NIOCore
 
@@ -11,20 +12,15 @@ extension RequestBatchers {
     /// A client gets its token only after the token's log entry is applied where it logged in. So if this member still
     /// does not know the token after it has applied everything that was committed when the call arrived, the token was
     /// never issued. This takes one linearizable read, which all calls of that moment share, whatever index their
-    /// tokens name: made-up tokens delay no other calls. A read that fails proves nothing, so the call waits for another,
-    /// unless it `timesOut` with this one. Then `body` gets that error.
+    /// tokens name: made-up tokens delay no other calls. A read that fails proves nothing, so `body` gets its error.
     func whenTokenIsKnown(
-        _ call: some Identifiable, timesOut: @autoclosure () -> Bool = false,
+        _ call: some Identifiable, retrying retry: @autoclosure () -> ReadRetry = .outages,
         _ body: @escaping @Sendable (EtcdError?) -> Void
     ) {
         guard authority.isAhead(call) else { return body(nil) }
-        self[call.eventLoop].readLinearizably { [self, timesOut = timesOut()] view in
-            switch view {
-            case .failure(.timeout) where timesOut: body(.timeout)
-            case .failure(let error) where error != .stopped && call.isAwaited:
-                whenTokenIsKnown(call, timesOut: timesOut, body)
-            default: body(nil)
-            }
+        readLinearizably(for: call, retrying: retry()) { [self] view in
+            if case .failure(let error) = view { return body(error) }
+            body(nil)
             self[call.eventLoop].flush()
         }
     }

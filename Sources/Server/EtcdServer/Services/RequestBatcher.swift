@@ -285,12 +285,13 @@ final class RequestBatchers: Sendable {
         }
     }
 
-    /// The same for `call`, on its event loop. The member gives up reads while it applies nothing, as during a leader's snapshot, so
-    /// that those of departed callers do not gather. One whose caller still waits is made again.
-    func readLinearizably(for call: some Identifiable, _ body: @escaping RequestBatcher.Read) {
+    /// The same for `call`, on its event loop, and again after each failure that `retry` covers.
+    func readLinearizably(
+        for call: some Identifiable, retrying retry: ReadRetry = .catchUp, _ body: @escaping RequestBatcher.Read
+    ) {
         self[call.eventLoop].readLinearizably { [self] view in
-            guard case .failure(.timeoutWaitAppliedIndex) = view, call.isAwaited else { return body(view) }
-            readLinearizably(for: call, body)
+            guard case .failure(let error) = view, retry.covers(error), call.isAwaited else { return body(view) }
+            readLinearizably(for: call, retrying: retry, body)
         }
     }
 

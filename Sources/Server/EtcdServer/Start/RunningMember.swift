@@ -202,7 +202,7 @@ final class RunningMember: @unchecked Sendable {
             settings: prepared.peerSettings(configuration, opened, events.compression, logger: logger),
             events: PeerEvents(for: member, service: peerService))
         let releases = PeerReleases(peers, logger: logger)
-        let leaders = LeaderRequirement(electionMilliseconds: Int64(configuration.electionMilliseconds))
+        let leaders = LeaderRequirement()
         backup = prepared.openBackup.map { ContinuousBackup($0, configuration.backup, opened, member, metrics, logger) }
         let services = Services(
             Services.Needs(

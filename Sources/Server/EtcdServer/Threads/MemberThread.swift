@@ -169,7 +169,7 @@ final class MemberThread: @unchecked Sendable {
             for errand in dispatch.errands { start(errand, by: parts.errands) }
             parts.status.term.store(core.term, ordering: .relaxed)
             parts.status.committedIndex.store(core.committedIndex, ordering: .relaxed)
-            parts.leaders.note(hasLeader: core.leader != 0, leaderEnded: dispatch.leaderEnded, now: parts.loop.now)
+            parts.leaders.follow(parts.loop.leaderAbsence)
             noteLeader(core.leader)
             for (origin, batch) in dispatch.answers.byOrigin.enumerated() where !batch.isEmpty {
                 parts.batchers[origin].deliver(batch, durable: now, applied: now, visiting: nil)
@@ -390,9 +390,7 @@ final class MemberThread: @unchecked Sendable {
         }
         observation.note(orders.applied, applier)
         conditionLog.note(orders, core, now: loop.now)
-        if orders.hasTicked || orders.applied.leaderChanged {
-            running.leaders.note(hasLeader: core.leader != 0, leaderEnded: orders.leaderEnded, now: loop.now)
-        }
+        if orders.hasTicked || orders.applied.leaderChanged { running.leaders.follow(loop.leaderAbsence) }
         if orders.applied.leaderChanged { noteLeader(core.leader) }
     }
 

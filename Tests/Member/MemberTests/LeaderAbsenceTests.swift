@@ -1,6 +1,6 @@
 import Testing
 
-@testable import EtcdServer
+@testable import EtcdMemberCore
 
 /// When calls that require a leader are refused, with an election timeout of a second.
 @Suite struct LeaderAbsenceTests {

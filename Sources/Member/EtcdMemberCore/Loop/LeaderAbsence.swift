@@ -1,5 +1,5 @@
 /// Decides what the lack of a leader means for calls that require one. Times are in milliseconds.
-struct LeaderAbsence {
+package struct LeaderAbsence {
     /// As in etcd, open streams end once so many samples, an election timeout apart, have found no leader: after two to three
     /// timeouts. Sooner would end watches in a slow election, and later would lose the short leases of a member that is cut off.
     private static let streamSamples: Int64 = 3
@@ -14,16 +14,16 @@ struct LeaderAbsence {
     private var failoverEnd = Int64.min
 
     /// Whether new calls are accepted.
-    private(set) var takesCalls = false
+    package private(set) var takesCalls = false
     /// Whether open streams end.
-    private(set) var endsStreams = false
+    package private(set) var endsStreams = false
 
     init(electionMilliseconds: Int64) {
         self.electionMilliseconds = electionMilliseconds
     }
 
     /// - Parameter leaderEnded: whether the leader was just forgotten because its process has ended.
-    mutating func note(hasLeader: Bool, leaderEnded: Bool, now: Int64) {
+    mutating func note(hasLeader: Bool, leaderEnded: Bool = false, now: Int64) {
         if hasLeader {
             (since, failoverEnd) = (nil, .min)
         } else {
