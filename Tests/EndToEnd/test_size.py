@@ -383,6 +383,23 @@ def test_a_follower_gets_what_it_missed_from_the_wal(cluster_with, keys, kind):
     cluster.assert_equal_hashes()
 
 
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_a_follower_gets_what_etcd_would_send_even_if_a_snapshot_is_smaller(cluster_with, kind):
+    """A snapshot would cancel its watches. 11,200 entries make one due here, and not in etcd 3.5."""
+    cluster = cluster_with(OURS, OURS, kind, unsafe_no_fsync=True)
+    leader, _, absent = cluster.members
+    cluster.move_leader(leader)
+    cluster.wait_applied(leader.put("first").header.revision)
+    absent.stop()
+    for _ in range(14):
+        cluster.each(lambda member: [member.put("small", "x" * 1_000) for _ in range(100)], [leader] * 8)
+        compact(leader)
+    absent.start()
+    reconnect(absent)
+    cluster.wait_applied(cluster.revision())
+    assert "sending database snapshot" not in leader.log()
+
+
 def test_a_follower_that_catches_up_across_compactions_stays_within_the_quota(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS, quota_backend_bytes=24_000_000)
     leader, absent = cluster.leader(), cluster.followers()[0]

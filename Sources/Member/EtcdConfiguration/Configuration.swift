@@ -24,6 +24,8 @@ package struct MemberConfiguration: Sendable {
     package var forcesNewCluster: Bool
     /// Applied entries between two snapshots.
     package var snapshotCount: UInt64
+    /// The same in etcd 3.4 and 3.5, whose default is higher.
+    package var formerSnapshotCount: UInt64
     /// Entries kept in memory after a snapshot, so that slow followers can catch up.
     package var snapshotCatchUpEntries: UInt64
     /// Snapshot files, and databases sent by leaders, that are kept; 0 keeps all.
@@ -167,6 +169,7 @@ package struct MemberConfiguration: Sendable {
         dataDirectory = directory.isEmpty ? "\(name).etcd" : directory
         walDirectory = settings.text("wal-dir")
         snapshotCount = settings.number("snapshot-count")
+        formerSnapshotCount = settings.isGiven("snapshot-count") ? snapshotCount : 100_000
         snapshotCatchUpEntries = settings.number("snapshot-catchup-entries")
         maxSnapshots = settings.number("max-snapshots")
         maxWALs = settings.number("max-wals")

@@ -26,6 +26,8 @@ extension MemberCore {
         package var catchUpEntries: UInt64
         /// Whether older ones are read back from the WAL.
         package var catchesUpFromWAL = false
+        /// How many applied entries etcd 3.5 may have in memory with these flags.
+        var owedEntries: UInt64 = 0
         /// etcd's default.
         package static let usualCatchUpEntries: UInt64 = 5_000
         var snapshotBytes = MemberCore.snapshotBytes

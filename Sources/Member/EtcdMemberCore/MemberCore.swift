@@ -79,7 +79,7 @@ package final class MemberCore {
     var transfers = SnapshotTransfers()
     /// Nil if followers get only the entries in memory.
     let archive: WALArchive?
-    var backlogLimit = BacklogLimit()
+    var backlogLimit: BacklogLimit
     /// The bytes that the entry being applied has written to the backend so far.
     var storedByEntry = 0
     /// The last entry that was applied without the backend being far behind. A leader paces a catch-up by it.
@@ -153,6 +153,7 @@ package final class MemberCore {
         self.log = log
         archive = settings.catchesUpFromWAL ? WALArchive(window: settings.snapshotBytes / 2) : nil
         if let archive { raft.use(archive) }
+        backlogLimit = BacklogLimit(owedEntries: settings.owedEntries)
         self.applier = applier
         self.stateMachine = stateMachine
         appliedIndex = snapshot.index

@@ -139,6 +139,8 @@ extension DataDirectory {
         settings.catchesUpFromWAL =
             surroundings.thresholds.catchesUpFromWAL
             ?? (settings.catchUpEntries >= MemberCore.Settings.usualCatchUpEntries)
+        let (owed, overflows) = configuration.formerSnapshotCount.addingReportingOverflow(settings.catchUpEntries)
+        settings.owedEntries = overflows ? .max : owed
         settings.snapshotBytes = surroundings.thresholds.snapshotBytes
         settings.inlineReads = surroundings.thresholds.inlineReads
         settings.leaseCheckpoints = configuration.leaseCheckpoints.recorded

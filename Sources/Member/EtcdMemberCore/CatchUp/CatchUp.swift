@@ -1,12 +1,15 @@
 import EtcdRaft
 import EtcdRaftMessages
 
-/// How a follower that lags gets entries from the leader's WAL, as long as they cost less than a snapshot.
+/// How a follower that lags gets entries from the leader's WAL, within the ``BacklogLimit``.
 extension MemberCore {
     /// The first entry that a follower can be sent.
     package var firstAvailableIndex: UInt64 { archive?.firstIndex ?? log.firstIndex }
 
     package func isFedFromWAL(_ member: UInt64) -> Bool { archive?.isFed(member) == true }
+
+    /// The last entry that would cost a follower too much, or fill its quota.
+    package var lastEntryNotWorthSending: UInt64 { backlogLimit.lastTooOld }
 
     package var keepsLogForSnapshot: Bool { transfers.neededFrom < .max }
 
