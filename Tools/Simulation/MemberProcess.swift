@@ -61,7 +61,7 @@ final class MemberProcess {
     var mistakes = MistakeMemory()
     /// The last applied entry when the next one last began to wait for a compaction, and that time.
     var braked = (index: UInt64.max, since: Int64(0))
-    var leaderlessSince: Int64?
+    var leaderless: (since: Int64, trust: Int64)?
     var download: SnapshotDownload?
     private(set) var brakePeriod: Int64 = 0
     /// By member, an entry that it may have lacked at the last purge that found it connected.

@@ -3,10 +3,10 @@ extension MemberProcess {
     /// To be called at every tick and every change of the leader.
     func followLeaderAbsence() {
         let (absence, election) = (loop.leaderAbsence, core.settings.electionMilliseconds)
-        leaderlessSince = core.leader == 0 ? leaderlessSince ?? now : nil
-        let time = now - (leaderlessSince ?? now)
-        // etcd trusts a leader whose process has ended for one timeout, and then takes two to three.
-        let isInTime = absence.endsStreams ? time >= 2 * election : time < 4 * election
+        // etcd trusts a leader whose process has ended for one timeout, and then takes two to three to end streams.
+        leaderless = core.leader == 0 ? leaderless ?? (now, absence.takesCalls ? election : 0) : nil
+        let (time, trust) = leaderless.map { (now - $0.since, $0.trust) } ?? (0, 0)
+        let isInTime = absence.endsStreams ? time >= 2 * election : time < 3 * election + trust
         world.recorder.check(
             isInTime, "m\(machine.number) \(absence.endsStreams ? "ends" : "keeps") streams \(time) ms without a leader"
         )
