@@ -13,6 +13,8 @@ final class StreamReader: @unchecked Sendable {
     /// How many attempts may wait at a time. With ``PeerTimeout/nextAttempt`` this covers the default time to connect;
     /// with a longer one, the next attempt only begins later.
     private static let attemptLimit = 7
+    /// Silence retires one connection in each read timeout, so these hold more than a request timeout's proposals.
+    private static let retiredLimit = 3
 
     private let kind: StreamKind
     private unowned let peer: Peer
@@ -20,8 +22,9 @@ final class StreamReader: @unchecked Sendable {
     private let core: TransportCore
     /// The stream, once the peer has accepted it.
     private var open: StreamReaderConnection?
-    /// The stream that it has replaced, until that ends. Nobody sends proposals again, nor the entries of a leader that has stepped down.
-    private var replaced: StreamReaderConnection?
+    /// Those that were replaced or have timed out, oldest first. They are read to their end, since nobody sends proposals again, nor
+    /// the entries of a leader that has stepped down.
+    private var retired: [StreamReaderConnection] = []
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
     private var next: Scheduled<Void>?
@@ -57,10 +60,10 @@ final class StreamReader: @unchecked Sendable {
     private func followBacklog() {
         let holdsBack = backlog.holdsBack()
         open?.setPaused(holdsBack)
-        replaced?.setPaused(holdsBack)
+        for connection in retired { connection.setPaused(holdsBack) }
     }
 
-    private var connections: [StreamReaderConnection] { attempts + [open, replaced].compactMap { $0 } }
+    private var awaited: [StreamReaderConnection] { attempts + [open].compactMap { $0 } }
 
     var isOpen: Bool { open != nil }
 
@@ -132,15 +135,18 @@ final class StreamReader: @unchecked Sendable {
         self.isDirect = isDirect
         next?.cancel()
         next = nil
-        var former = open
-        if former != nil { swap(&former, &replaced) }
+        if let open { retire(open) }
         attempts = []
         open = connection
-        former?.close()
         followBacklog()
         peer.activate()
         peer.streamsChanged()
         log(.info, "established TCP streaming connection with remote peer")
+    }
+
+    private func retire(_ connection: StreamReaderConnection) {
+        retired.append(connection)
+        if retired.count > Self.retiredLimit { retired.removeFirst().close() }
     }
 
     /// The peer has refused.
@@ -163,8 +169,8 @@ final class StreamReader: @unchecked Sendable {
         if !isStopped { peer.received(count) }
     }
 
-    /// The connection has ended or will be of no use.
-    func failed(_ connection: StreamReaderConnection, _ reason: TransportError) {
+    /// The connection has ended, or is no longer relied on.
+    func failed(_ connection: StreamReaderConnection, _ reason: TransportError, isSilent: Bool = false) {
         guard !isStopped else { return }
         if connection === open {
             open = nil
@@ -176,24 +182,24 @@ final class StreamReader: @unchecked Sendable {
             peer.picker.unreachable(connection.url)
             if open == nil { peer.deactivate("dial \(kind.name)", reason) }
             peer.complain(reason)
-        } else if connection === replaced {
-            replaced = nil
-            return connection.close()
         } else {
-            return
+            retired.removeAll { $0 === connection }
+            return connection.close()
         }
-        connection.close()
+        if isSilent { retire(connection) } else { connection.close() }
         schedule(PeerTimeout.redial)
     }
 
     func discount(_ pause: TimeAmount, now: NIODeadline) {
-        for connection in connections { connection.lastRead = connection.lastRead.map { min($0 + pause, now) } }
+        for connection in awaited { connection.lastRead = connection.lastRead.map { min($0 + pause, now) } }
     }
 
     func tick(_ now: NIODeadline) {
         let limit = TimeAmount.milliseconds(core.settings.readTimeout)
-        for connection in connections {
-            if let lastRead = connection.lastRead, now - lastRead > limit { failed(connection, .timedOut) }
+        for connection in awaited {
+            if let lastRead = connection.lastRead, now - lastRead > limit {
+                failed(connection, .timedOut, isSilent: true)
+            }
         }
         // A peer whose URLs could not be used may have new ones.
         if next == nil, isWanting(now) { dial() }
@@ -202,8 +208,8 @@ final class StreamReader: @unchecked Sendable {
     func stop() {
         isStopped = true
         next?.cancel()
-        for connection in connections { connection.close() }
-        (attempts, open, replaced) = ([], nil, nil)
+        for connection in awaited + retired { connection.close() }
+        (attempts, open, retired) = ([], nil, [])
     }
 
     private func log(_ level: Logger.Level, _ text: Logger.Message, _ more: Logger.Metadata = [:]) {

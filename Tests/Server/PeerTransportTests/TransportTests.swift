@@ -178,16 +178,15 @@ import Testing
             try await Node(2, readTimeout: 3_600_000), try await Node(3, readTimeout: 100)
         )
         var streams: [[RawClient]] = []
-        for node in [patient, impatient] {
+        for (node, count) in [(patient, 2), (impatient, 10)] {
             let (listener, port) = try Node.listen(0)
             defer { close(listener) }
             node.transport.setPeer(1, urls: ["http://127.0.0.1:\(port)"])
-            streams.append(try unanswered(listener, count: 2))
+            streams.append(try unanswered(listener, count: count))
         }
-        for stream in streams[1] {
-            _ = stream.read { _ in false }
-            #expect(stream.isClosedByPeer)
-        }
+        // Only the last few of those that have timed out are still read.
+        _ = streams[1][0].read { _ in false }
+        #expect(streams[1][0].isClosedByPeer)
         #expect(streams[0].allSatisfy { !$0.isClosedByPeer })
         try await patient.stop()
         try await impatient.stop()
@@ -254,8 +253,8 @@ import Testing
                 #expect(!former.client.isClosedByPeer)
             }
         }
-        let (latest, former) = (streams[2], try #require(streams.first { $0.path == streams[2].path }))
-        try await node.log.wait("the silent one is given up") { _ in former.client.isClosedByPeer }
+        let latest = streams[2]
+        try await waitForStatus(node, of: 1, "the silent ones are given up") { $0.streamsIn == 0 }
         // By now there was time for several attempts: the one that waits for its answer was not given up for others.
         #expect(!latest.client.isClosedByPeer)
         while RawClient.isAsked(listener) {
@@ -270,9 +269,11 @@ import Testing
         try await node.stop()
     }
 
-    @Test("What a partition has held up in a stream still arrives after another has taken its place")
-    func replacedStreams() async throws {
-        let node = try await Node(2)
+    @Test(
+        "What a partition has held up in a stream still arrives after it was replaced or has timed out",
+        arguments: [nil, 500] as [Int64?])
+    func replacedStreams(readTimeout: Int64?) async throws {
+        let node = try await Node(2, readTimeout: readTimeout)
         let (listener, port) = try Node.listen(0)
         defer { close(listener) }
         node.transport.setPeer(1, urls: ["http://127.0.0.1:\(port)"])
