@@ -16,7 +16,7 @@ final class StreamReader: @unchecked Sendable {
     /// Silence retires one connection in each read timeout, so these hold more than a request timeout's proposals.
     private static let retiredLimit = 3
 
-    private let kind: StreamKind
+    let kind: StreamKind
     private unowned let peer: Peer
     private let id: UInt64
     private let core: TransportCore
@@ -25,6 +25,8 @@ final class StreamReader: @unchecked Sendable {
     /// Those that were replaced or have timed out, oldest first. They are read to their end, since nobody sends proposals again, nor
     /// the entries of a leader that has stepped down.
     private var retired: [StreamReaderConnection] = []
+    /// The ``Message/streamNumber`` of all that is not retired, and so of posts.
+    private var number: UInt64
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
     private var next: Scheduled<Void>?
@@ -39,6 +41,7 @@ final class StreamReader: @unchecked Sendable {
         self.peer = peer
         id = peer.id
         core = peer.core
+        number = core.nextStreamNumber()
         let resumption = Resumption(loop: core.loop)
         backlog = PeerBacklog(byteLimit: core.settings.backlogBytes) { resumption.resume() }
         resumption.reader = self
@@ -145,6 +148,8 @@ final class StreamReader: @unchecked Sendable {
     }
 
     private func retire(_ connection: StreamReaderConnection) {
+        connection.number = number
+        number = core.nextStreamNumber()
         retired.append(connection)
         if retired.count > Self.retiredLimit { retired.removeFirst().close() }
     }
@@ -155,9 +160,16 @@ final class StreamReader: @unchecked Sendable {
         failed(connection, .status(Int(status), text))
     }
 
-    func received(_ messages: [Message], bytes: Int) {
+    func received(_ messages: consuming [Message], bytes: Int, on connection: StreamReaderConnection) {
+        if !retired.isEmpty { for place in messages.indices { mark(&messages[place], from: connection) } }
         core.receive(messages, bytes: bytes, in: backlog)
         followBacklog()
+    }
+
+    /// Gives a proposal its ``Message/streamNumber``. A post has no `connection`.
+    func mark(_ message: inout Message, from connection: StreamReaderConnection? = nil) {
+        guard !retired.isEmpty, message.type == .propose, message.from == id else { return }
+        message.streamNumber = connection?.number ?? number
     }
 
     func receiveFailed() {
@@ -232,6 +244,8 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
     /// The URL that this connection dials. If it fails, that does not count against a URL that later attempts have
     /// moved on to.
     let url: ServiceURL
+    /// Its ``Message/streamNumber``, once it is retired.
+    var number: UInt64?
     private let reader: StreamReader
     private var decoder: StreamDecoder
     private var channel: (any Channel)?
@@ -308,7 +322,7 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
         swap(&batch, &messages)
         let bytes = bytes
         self.bytes = 0
-        reader.received(batch, bytes: bytes)
+        reader.received(batch, bytes: bytes, on: self)
     }
 
     /// Pauses or resumes reading.
