@@ -8,7 +8,6 @@ final class AnswerObserver {
     private let log: RaftObserver
     /// Requests that a member did not take.
     private var refused: Set<UInt64> = []
-    private var overtaken: Set<UInt64> = []
 
     init(recorder: Recorder, log: RaftObserver) {
         self.recorder = recorder
@@ -47,12 +46,9 @@ final class AnswerObserver {
         )
     }
 
-    func wasOvertaken(_ id: UInt64) { overtaken.insert(id) }
-
     /// The log has the request `id`.
     func committed(_ id: UInt64) {
         recorder.check(!refused.contains(id), "request \(id) was refused, and the log has it all the same")
-        recorder.check(!overtaken.contains(id), "request \(id) undoes a later write through the same member")
     }
 }
 

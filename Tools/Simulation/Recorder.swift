@@ -31,7 +31,7 @@ final class Recorder {
         case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers, readCompactedHistory
         case waitedForCompaction, prefetched, waitedForSnapshot
         case readMoved, readCopied, readTimedOut, readEndedNearQuota
-        case joined, responseWaited, readAgain, endedWithoutLeader, addedInHaste, overtaken
+        case joined, responseWaited, readAgain, endedWithoutLeader, addedInHaste
     }
 
     /// One happening; the numbers mean what the kind says.

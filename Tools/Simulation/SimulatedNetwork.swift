@@ -1,4 +1,3 @@
-import EtcdAPI
 import EtcdRaftMessages
 
 /// The network between members: for each direction of each pair a stream and, beside it, a pipeline.
@@ -26,8 +25,6 @@ final class SimulatedNetwork {
         var held: [Message] = []
         /// What waits for the pipeline.
         var unposted: [Message] = []
-        /// While the stream before it has yet to deliver, the keys of the puts that this one has brought.
-        var overtaking: Set<[UInt8]>?
     }
 
     /// A partitioned stream holds this many messages; when there are more it breaks, as the transport's buffers do.
@@ -50,10 +47,6 @@ final class SimulatedNetwork {
     var deliver: (_ to: Int, _ message: Message) -> Bool = { _, _ in false }
     /// Told when a message to `to` was lost and the sender knows.
     var unreachable: (_ from: Int, _ to: Int) -> Void = { _, _ in }
-
-    /// Told of a put that reaches a member after a later one of its key, on another stream from the same peer.
-    var overtaken: (_ request: UInt64, _ to: Int) -> Void = { _, _ in }
-    var memberID: (_ machine: Int) -> UInt64 = { _ in 0 }
 
     /// A network of at most `capacity` members.
     init(simulator: Simulator, capacity: Int, latency: Int64) {
@@ -124,49 +117,7 @@ final class SimulatedNetwork {
         simulator.at(arrival) { [self] in
             guard streams[link].epoch == epoch else { return lose(message, from, to, isNoticed: false) }
             guard !conditions[link].isBlocked && streams[link].held.isEmpty else { return hold(message, from, to) }
-            handFromStream(message, from, to)
-        }
-    }
-
-    private func handFromStream(_ message: Message, _ from: Int, _ to: Int) {
-        var message = message
-        let link = link(from, to)
-        if streams[link].overtaking != nil, message.type == .propose, message.from == memberID(from) {
-            message.streamNumber = UInt64(streams[link].epoch + 1)
-            streams[link].overtaking?.formUnion(Self.puts(in: message).map(\.key))
-        }
-        hand(message, from, to)
-    }
-
-    private static func puts(in message: Message) -> [(id: UInt64, key: [UInt8])] {
-        message.entries.filter { $0.type == .normal }.compactMap { entry in
-            entry.data.withUnsafeBytes { bytes in
-                guard let view = try? RaftRequestView(bytes), view.kind == .put,
-                    let put = try? PutRequestView(view.request)
-                else { return nil }
-                return (view.id, [UInt8](put.key))
-            }
-        }
-    }
-
-    /// Another stream takes over at once, and this one delivers what it holds when TCP next retransmits.
-    private func retire(_ from: Int, _ to: Int) {
-        let link = link(from, to)
-        let held = streams[link].held
-        breakStream(from, to)
-        streams[link].overtaking = []
-        let epoch = streams[link].epoch
-        simulator.after(random.within(0...random.pick([1_000_000, 9_000_000]))) { [self] in
-            guard streams[link].epoch == epoch, let keys = streams[link].overtaking.take(),
-                !conditions[link].isBlocked
-            else { return }
-            for var message in held {
-                if message.type == .propose, message.from == memberID(from) {
-                    message.streamNumber = UInt64(epoch)
-                    for put in Self.puts(in: message) where keys.contains(put.key) { overtaken(put.id, to) }
-                }
-                hand(message, from, to)
-            }
+            hand(message, from, to)
         }
     }
 
@@ -180,10 +131,10 @@ final class SimulatedNetwork {
     private func release(_ from: Int, _ to: Int) {
         let link = link(from, to)
         // After a long silence the other side has often given the connection up.
-        if random.one(in: 2) { return random.one(in: 3) ? breakStream(from, to) : retire(from, to) }
+        if random.one(in: 2) { return breakStream(from, to) }
         let held = streams[link].held
         streams[link].held = []
-        for message in held { handFromStream(message, from, to) }
+        for message in held { hand(message, from, to) }
     }
 
     /// On its own.
@@ -232,7 +183,6 @@ final class SimulatedNetwork {
     func breakStream(_ from: Int, _ to: Int) {
         let link = link(from, to)
         streams[link].epoch += 1
-        streams[link].overtaking = nil
         streams[link].held = []
         streams[link].connectedFrom = simulator.now + random.within(Self.reconnection)
         simulator.recorder.note(.connectionReset, from, UInt64(to))

@@ -75,11 +75,6 @@ final class World {
         network.unreachable = { [unowned self] from, to in
             machines[from].process?.send(.loop(.unreachable(machines[to].memberID)))
         }
-        network.memberID = { [unowned self] in machines[$0].memberID }
-        network.overtaken = { [unowned self] id, to in
-            recorder.note(.overtaken, to, id)
-            if !self.settings.hasOperator { answers.wasOvertaken(id) }
-        }
         observer.revoked = { [unowned self] in leases.revoked($0) }
         observer.requested = { [unowned self] in answers.committed($0) }
         try makeMachines()

@@ -18,7 +18,6 @@ final class Peer {
     private let appends: StreamWriter
     private let messages: StreamWriter
     private var readers: [StreamReader] = []
-    var messageReader: StreamReader? { readers.first { $0.kind == .messages } }
     let pipeline: Pipeline
     private let prober: Prober
 

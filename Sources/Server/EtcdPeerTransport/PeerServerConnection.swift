@@ -246,10 +246,9 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     /// Gives the posted message to the owner if there is room. Until then the sender waits for its response.
     func passOnHeldMessage() {
-        guard case .holding(var message) = state else { return }
+        guard case .holding(let message) = state else { return }
         if core.posted.isFull(for: message), core.posted.holdsBack() { return }
         state = .answering
-        core.peers[message.from]?.messageReader?.mark(&message)
         core.receive([message], bytes: reserved, in: core.posted)
         releaseBody()
         answer(PeerResponse(status: 204, headers: [clusterHeader]))

@@ -16,7 +16,7 @@ final class StreamReader: @unchecked Sendable {
     /// Silence retires one connection in each read timeout, so these hold more than a request timeout's proposals.
     private static let retiredLimit = 3
 
-    let kind: StreamKind
+    private let kind: StreamKind
     private unowned let peer: Peer
     private let id: UInt64
     private let core: TransportCore
@@ -25,8 +25,8 @@ final class StreamReader: @unchecked Sendable {
     /// Those that were replaced or have timed out, oldest first. They are read to their end, since nobody sends proposals again, nor
     /// the entries of a leader that has stepped down.
     private var retired: [StreamReaderConnection] = []
-    /// The ``Message/streamNumber`` of all that is not retired, and so of posts.
-    private var number: UInt64
+    private var order = StreamOrder()
+    private var dialled: UInt64 = 0
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
     private var next: Scheduled<Void>?
@@ -41,7 +41,6 @@ final class StreamReader: @unchecked Sendable {
         self.peer = peer
         id = peer.id
         core = peer.core
-        number = core.nextStreamNumber()
         let resumption = Resumption(loop: core.loop)
         backlog = PeerBacklog(byteLimit: core.settings.backlogBytes) { resumption.resume() }
         resumption.reader = self
@@ -62,11 +61,15 @@ final class StreamReader: @unchecked Sendable {
     /// when there is room.
     private func followBacklog() {
         let holdsBack = backlog.holdsBack()
-        open?.setPaused(holdsBack)
-        for connection in retired { connection.setPaused(holdsBack) }
+        // The earliest is what the others wait for.
+        let last = order.bytes > core.settings.backlogBytes ? earliest : .max
+        if let open { open.setPaused(holdsBack || open.number > last) }
+        for connection in retired { connection.setPaused(holdsBack || connection.number > last) }
     }
 
     private var awaited: [StreamReaderConnection] { attempts + [open].compactMap { $0 } }
+
+    private var earliest: UInt64 { retired.reduce(open?.number ?? .max) { min($0, $1.number) } }
 
     var isOpen: Bool { open != nil }
 
@@ -76,7 +79,8 @@ final class StreamReader: @unchecked Sendable {
         next = nil
         guard !isStopped, attempts.count < Self.attemptLimit, let url = peer.picker.pick() else { return }
         let decoder = StreamDecoder(kind, from: id, to: core.settings.memberID)
-        let connection = StreamReaderConnection(self, url: url, decoder: decoder)
+        dialled += 1
+        let connection = StreamReaderConnection(self, number: dialled, url: url, decoder: decoder)
         attempts.append(connection)
         schedule(PeerTimeout.nextAttempt)
         core.dialer.connect(to: url, handler: connection).whenComplete { [self] result in
@@ -148,8 +152,9 @@ final class StreamReader: @unchecked Sendable {
     }
 
     private func retire(_ connection: StreamReaderConnection) {
-        connection.number = number
-        number = core.nextStreamNumber()
+        // Another takes over after that silence, and the callers of what this one holds wait for a request timeout.
+        let timeout = TimeAmount.milliseconds(core.settings.requestTimeout)
+        connection.expiry = (connection.lastRead ?? .now()) + PeerTimeout.suspiciousSilence + timeout
         retired.append(connection)
         if retired.count > Self.retiredLimit { retired.removeFirst().close() }
     }
@@ -160,16 +165,27 @@ final class StreamReader: @unchecked Sendable {
         failed(connection, .status(Int(status), text))
     }
 
-    func received(_ messages: consuming [Message], bytes: Int, on connection: StreamReaderConnection) {
-        if !retired.isEmpty { for place in messages.indices { mark(&messages[place], from: connection) } }
-        core.receive(messages, bytes: bytes, in: backlog)
+    func received(_ messages: [Message], bytes: Int, on connection: StreamReaderConnection) {
+        if connection.number <= earliest, order.isEmpty {
+            core.receive(messages, bytes: bytes, in: backlog)
+        } else {
+            for message in messages where message.type == .propose { order.add(message, from: connection.number) }
+            let others = messages.filter { $0.type != .propose }
+            core.receive(others, bytes: others.reduce(0) { $0 + Outbox.entryBytes(of: $1) }, in: backlog)
+            releaseProposals(.now())
+        }
         followBacklog()
     }
 
-    /// Gives a proposal its ``Message/streamNumber``. A post has no `connection`.
-    func mark(_ message: inout Message, from connection: StreamReaderConnection? = nil) {
-        guard !retired.isEmpty, message.type == .propose, message.from == id else { return }
-        message.streamNumber = connection?.number ?? number
+    /// Passes on the proposals that no earlier stream holds up any more. One that has expired is closed for them.
+    private func releaseProposals(_ now: NIODeadline) {
+        guard let latest = order.latest else { return }
+        let expired = retired.filter { $0.number < latest && now >= $0.expiry }
+        retired.removeAll { connection in expired.contains { $0 === connection } }
+        for connection in expired { connection.close() }
+        let (proposals, bytes) = order.release(upTo: earliest)
+        core.receive(proposals, bytes: bytes, in: backlog)
+        followBacklog()
     }
 
     func receiveFailed() {
@@ -196,9 +212,11 @@ final class StreamReader: @unchecked Sendable {
             peer.complain(reason)
         } else {
             retired.removeAll { $0 === connection }
-            return connection.close()
+            connection.close()
+            return releaseProposals(.now())
         }
         if isSilent { retire(connection) } else { connection.close() }
+        releaseProposals(.now())
         schedule(PeerTimeout.redial)
     }
 
@@ -213,6 +231,7 @@ final class StreamReader: @unchecked Sendable {
                 failed(connection, .timedOut, isSilent: true)
             }
         }
+        releaseProposals(now)
         // A peer whose URLs could not be used may have new ones.
         if next == nil, isWanting(now) { dial() }
     }
@@ -221,7 +240,7 @@ final class StreamReader: @unchecked Sendable {
         isStopped = true
         next?.cancel()
         for connection in awaited + retired { connection.close() }
-        (attempts, open, retired) = ([], nil, [])
+        (attempts, open, retired, order) = ([], nil, [], StreamOrder())
     }
 
     private func log(_ level: Logger.Level, _ text: Logger.Message, _ more: Logger.Metadata = [:]) {
@@ -244,8 +263,9 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
     /// The URL that this connection dials. If it fails, that does not count against a URL that later attempts have
     /// moved on to.
     let url: ServiceURL
-    /// Its ``Message/streamNumber``, once it is retired.
-    var number: UInt64?
+    let number: UInt64
+    /// Once it is retired: until when later proposals wait for it.
+    var expiry = NIODeadline.distantFuture
     private let reader: StreamReader
     private var decoder: StreamDecoder
     private var channel: (any Channel)?
@@ -262,7 +282,8 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
         set { readAt = newValue }
     }
 
-    init(_ reader: StreamReader, url: ServiceURL, decoder: StreamDecoder) {
+    init(_ reader: StreamReader, number: UInt64, url: ServiceURL, decoder: StreamDecoder) {
+        self.number = number
         self.reader = reader
         self.url = url
         self.decoder = decoder

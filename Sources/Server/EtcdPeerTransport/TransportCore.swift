@@ -41,7 +41,6 @@ final class TransportCore: @unchecked Sendable {
     let identity: PeerIdentity
     let dialer: Dialer
     let board = StatusBoard()
-    private var lastStreamNumber: UInt64 = 0
     /// Counts the posts that the owner has not taken, for all senders together, because a sender's id is only what it
     /// claims.
     private(set) lazy var posted = PeerBacklog(byteLimit: settings.backlogBytes) { [weak self, loop] in
@@ -248,11 +247,6 @@ final class TransportCore: @unchecked Sendable {
     }
 
     // MARK: Receiving
-
-    func nextStreamNumber() -> UInt64 {
-        lastStreamNumber += 1
-        return lastStreamNumber
-    }
 
     /// Hands the messages that may reach Raft to the owner. They came as `bytes` and wait in `backlog`.
     func receive(_ messages: [Message], bytes: Int, in backlog: PeerBacklog) {

@@ -269,55 +269,6 @@ import Testing
         try await node.stop()
     }
 
-    @Test(
-        "What a partition has held up in a stream still arrives after it was replaced or has timed out",
-        arguments: [nil, 500] as [Int64?])
-    func replacedStreams(readTimeout: Int64?) async throws {
-        let node = try await Node(2, readTimeout: readTimeout)
-        let (listener, port) = try Node.listen(0)
-        defer { close(listener) }
-        node.transport.setPeer(1, urls: ["http://127.0.0.1:\(port)"])
-        var streams: [StreamKind: [RawClient]] = [:]
-        var others: [RawClient] = []
-        while StreamKind.allCases.contains(where: { streams[$0, default: []].count < 2 }) {
-            let client = RawClient(accepting: listener)
-            let head = try #require(client.read { String(decoding: $0, as: UTF8.self).hasSuffix("\r\n\r\n") })
-            let path = String(decoding: head, as: UTF8.self).split(separator: " ")[1]
-            guard let kind = StreamKind.allCases.first(where: { path.hasPrefix($0.path + "/") }) else {
-                others.append(client)
-                continue
-            }
-            client.write("HTTP/1.1 200 OK\r\nX-Server-Version: 3.4.23\r\nTransfer-Encoding: chunked\r\n\r\n")
-            streams[kind, default: []].append(client)
-        }
-        func send(_ message: Message, on client: RawClient, _ kind: StreamKind) {
-            var encoder = StreamEncoder(kind)
-            var frame = [UInt8](repeating: 0, count: encoder.size(of: message))
-            frame.withUnsafeMutableBytes { encoder.encode(message, into: $0) }
-            client.write(Array("\(String(frame.count, radix: 16))\r\n".utf8) + frame + Array("\r\n".utf8))
-        }
-        var index: UInt64 = 0
-        for (kind, clients) in streams {
-            for client in clients.reversed() {
-                index += 1
-                let message = peerAppend(1, 2, behind: 10 * index, bytes: 10)
-                send(message, on: client, kind)
-                try await node.log.wait("the message on \(kind) arrives") { $0.received.contains(message) }
-            }
-        }
-        // Proposals say which stream is the later one.
-        var numbers: [UInt64] = []
-        for client in try #require(streams[.messages]) {
-            var proposal = Message(type: .propose, to: 2, from: 1)
-            proposal.entries = [Entry(data: [UInt8(numbers.count)])]
-            send(proposal, on: client, .messages)
-            let log = try await node.log.wait("the proposal arrives") { $0.received.last?.entries == proposal.entries }
-            numbers.append(try #require(log.received.last).streamNumber)
-        }
-        #expect(0 < numbers[0] && numbers[0] < numbers[1])
-        try await node.stop()
-    }
-
     @Test("A member that was removed is told so by the others")
     func removal() async throws {
         let (one, two) = try await pair()

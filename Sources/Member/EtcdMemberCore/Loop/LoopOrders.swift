@@ -110,7 +110,6 @@ package enum MemberNote {
     /// Times in milliseconds.
     case lateHeartbeat(interval: Int64, exceededBy: Int64)
     case leaderEnded(UInt64)
-    case forwardedProposalsOvertaken(Int)
     /// So many proposals of other members found no room in the log until their timeouts.
     case forwardedProposalsExpired(Int)
     case refusedMembershipChange(Cluster.Refusal)

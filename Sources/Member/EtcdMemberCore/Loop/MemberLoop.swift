@@ -45,7 +45,6 @@ package final class MemberLoop {
     /// What Raft has ordered, until the owner or a stand-in takes it.
     private var outgoing = Dispatch()
     var requests: RequestQueue
-    var streamOrder = StreamOrder()
     var reads = ReadWaiters()
     var renewals: LeaseRenewals
     var errands = Errands()
@@ -156,13 +155,7 @@ package final class MemberLoop {
         case .databaseRemoved: if !defragmentations.isBusy { defragment { _ in } }
         case .messages(let messages):
             if let sender = messages.first?.from { core.heard(from: sender, now: now) }
-            for message in messages {
-                if message.type == .propose, message.streamNumber > 0 {
-                    if let rest = inStreamOrder(message), !keepsBehindSnapshot(rest) { receive(rest) }
-                } else if !keepsBehindSnapshot(message) {
-                    receive(message)
-                }
-            }
+            for message in messages where !keepsBehindSnapshot(message) { receive(message) }
         case .unreachable(let peer):
             core.reportUnreachable(peer)
             if peer == core.leader { requests.forgetFlights() }
@@ -381,7 +374,6 @@ package final class MemberLoop {
         renewals.rounds.begin(core, now: now)
         core.tick()
         requests.askForReceiptAgain(core)
-        streamOrder.expire(now: now)
         let forwarded = requests.expireQueued(now: now)
         if forwarded > 0 { note(.forwardedProposalsExpired(forwarded)) }
     }

@@ -52,10 +52,6 @@ extension MemberThread {
             logger.warning(
                 "dropped forwarded proposals that found no room in the log until they timed out",
                 metadata: ["local-member-id": localID, "proposals": .stringConvertible(count)])
-        case .forwardedProposalsOvertaken(let count):
-            logger.warning(
-                "dropped forwarded proposals that a stalled stream delivered after later ones",
-                metadata: ["local-member-id": localID, "proposals": .stringConvertible(count)])
         case .leaderEnded: break
         case .refusedMembershipChange, .movesLeader, .movedLeader, .noSuccessor, .removed: logCluster(note)
         case .promotion(nil): running.metrics.server.learnerPromotions.add()
