@@ -1,5 +1,6 @@
 import EtcdMembership
 import EtcdRaftMessages
+import Glibc
 import Logging
 import NIOCore
 import NIOHTTP1
@@ -27,6 +28,8 @@ final class StreamReader: @unchecked Sendable {
     private var retired: [StreamReaderConnection] = []
     private var order = StreamOrder()
     private var dialled: UInt64 = 0
+    /// A peer posts only while it has no stream, so it has given up those that are silent since.
+    private var postedAt = NIODeadline.distantPast
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
     private var next: Scheduled<Void>?
@@ -61,10 +64,8 @@ final class StreamReader: @unchecked Sendable {
     /// when there is room.
     private func followBacklog() {
         let holdsBack = backlog.holdsBack()
-        // The earliest is what the others wait for.
-        let last = order.bytes > core.settings.backlogBytes ? earliest : .max
-        if let open { open.setPaused(holdsBack || open.number > last) }
-        for connection in retired { connection.setPaused(holdsBack || connection.number > last) }
+        open?.setPaused(holdsBack)
+        for connection in retired { connection.setPaused(holdsBack) }
     }
 
     private var awaited: [StreamReaderConnection] { attempts + [open].compactMap { $0 } }
@@ -155,6 +156,7 @@ final class StreamReader: @unchecked Sendable {
         // Another takes over after that silence, and the callers of what this one holds wait for a request timeout.
         let timeout = TimeAmount.milliseconds(core.settings.requestTimeout)
         connection.expiry = (connection.lastRead ?? .now()) + PeerTimeout.suspiciousSilence + timeout
+        connection.probe()
         retired.append(connection)
         if retired.count > Self.retiredLimit { retired.removeFirst().close() }
     }
@@ -177,16 +179,22 @@ final class StreamReader: @unchecked Sendable {
         followBacklog()
     }
 
-    /// Passes on the proposals that no earlier stream holds up any more. One that has expired is closed for them.
+    /// Passes on the proposals that no earlier stream holds up any more. One that has expired is closed for them, and so
+    /// are all if too many wait: pausing their stream would cut off its heartbeats.
     private func releaseProposals(_ now: NIODeadline) {
         guard let latest = order.latest else { return }
-        let expired = retired.filter { $0.number < latest && now >= $0.expiry }
+        let isFull = order.bytes > core.settings.backlogBytes
+        let expired = retired.filter {
+            $0.number < latest && (isFull || now >= $0.expiry || $0.lastRead ?? now < postedAt)
+        }
         retired.removeAll { connection in expired.contains { $0 === connection } }
         for connection in expired { connection.close() }
         let (proposals, bytes) = order.release(upTo: earliest)
         core.receive(proposals, bytes: bytes, in: backlog)
         followBacklog()
     }
+
+    func notePost() { postedAt = .now() }
 
     func receiveFailed() {
         // The `Peer` may be gone after `stop()`, while its connection may still deliver something.
@@ -344,6 +352,15 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
         let bytes = bytes
         self.bytes = 0
         reader.received(batch, bytes: bytes, on: self)
+    }
+
+    /// Sends TCP keepalives at once and every second, for as long as Linux allows. A reader would otherwise never learn that the
+    /// peer or a firewall has forgotten the connection.
+    func probe() {
+        for (option, value) in [(TCP_KEEPCNT, 127), (TCP_KEEPINTVL, 1), (TCP_KEEPIDLE, 1)] {
+            // A Unix domain socket has none.
+            try? channel?.syncOptions?.setOption(.tcpOption(NIOBSDSocket.Option(rawValue: option)), value: value)
+        }
     }
 
     /// Pauses or resumes reading.
