@@ -177,8 +177,6 @@ final class Peer {
         metrics.bytesReceived.add(bytes)
     }
 
-    func notePost() { for reader in readers { reader.notePost() } }
-
     /// Something arrived that is not a message, or that must not be accepted.
     func receiveFailed() { metrics.receiveFailures.add() }
 

@@ -249,7 +249,6 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         guard case .holding(let message) = state else { return }
         if core.posted.isFull(for: message), core.posted.holdsBack() { return }
         state = .answering
-        core.peers[message.from]?.notePost()
         core.receive([message], bytes: reserved, in: core.posted)
         releaseBody()
         answer(PeerResponse(status: 204, headers: [clusterHeader]))

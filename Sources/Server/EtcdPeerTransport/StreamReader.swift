@@ -28,8 +28,6 @@ final class StreamReader: @unchecked Sendable {
     private var retired: [StreamReaderConnection] = []
     private var order = StreamOrder()
     private var dialled: UInt64 = 0
-    /// A peer posts only while it has no stream, so it has given up those that are silent since.
-    private var postedAt = NIODeadline.distantPast
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
     private var next: Scheduled<Void>?
@@ -144,6 +142,8 @@ final class StreamReader: @unchecked Sendable {
         next?.cancel()
         next = nil
         if let open { retire(open) }
+        // The network works again, so those that still live can prove it.
+        for former in retired { former.probe() }
         attempts = []
         open = connection
         followBacklog()
@@ -156,7 +156,6 @@ final class StreamReader: @unchecked Sendable {
         // Another takes over after that silence, and the callers of what this one holds wait for a request timeout.
         let timeout = TimeAmount.milliseconds(core.settings.requestTimeout)
         connection.expiry = (connection.lastRead ?? .now()) + PeerTimeout.suspiciousSilence + timeout
-        connection.probe()
         retired.append(connection)
         if retired.count > Self.retiredLimit { retired.removeFirst().close() }
     }
@@ -184,17 +183,13 @@ final class StreamReader: @unchecked Sendable {
     private func releaseProposals(_ now: NIODeadline) {
         guard let latest = order.latest else { return }
         let isFull = order.bytes > core.settings.backlogBytes
-        let expired = retired.filter {
-            $0.number < latest && (isFull || now >= $0.expiry || $0.lastRead ?? now < postedAt)
-        }
+        let expired = retired.filter { $0.number < latest && (isFull || now >= $0.expiry) }
         retired.removeAll { connection in expired.contains { $0 === connection } }
         for connection in expired { connection.close() }
         let (proposals, bytes) = order.release(upTo: earliest)
         core.receive(proposals, bytes: bytes, in: backlog)
         followBacklog()
     }
-
-    func notePost() { postedAt = .now() }
 
     func receiveFailed() {
         // The `Peer` may be gone after `stop()`, while its connection may still deliver something.
@@ -354,10 +349,10 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
         reader.received(batch, bytes: bytes, on: self)
     }
 
-    /// Sends TCP keepalives at once and every second, for as long as Linux allows. A reader would otherwise never learn that the
-    /// peer or a firewall has forgotten the connection.
+    /// Sends a TCP keepalive at once and every second, and ends the connection if one is not answered. A reader would otherwise never
+    /// learn that the peer or a firewall has forgotten it.
     func probe() {
-        for (option, value) in [(TCP_KEEPCNT, 127), (TCP_KEEPINTVL, 1), (TCP_KEEPIDLE, 1)] {
+        for (option, value) in [(TCP_KEEPCNT, 1), (TCP_KEEPINTVL, 1), (TCP_KEEPIDLE, 1)] {
             // A Unix domain socket has none.
             try? channel?.syncOptions?.setOption(.tcpOption(NIOBSDSocket.Option(rawValue: option)), value: value)
         }

@@ -73,7 +73,7 @@ import Testing
         try await node.stop()
     }
 
-    enum Reason: CaseIterable { case itIsDead, thePeerHasPosted, tooManyWait }
+    enum Reason: CaseIterable { case itIsDead, tooManyWait }
 
     /// The request timeout is too long to end their wait.
     @Test(arguments: Reason.allCases)
@@ -82,16 +82,9 @@ import Testing
             2, backlogBytes: reason == .tooManyWait ? 2_000 : nil, electionMilliseconds: 3_600_000)
         let streams = try #require(try silentStreams(of: node)[.messages])
         if reason == .itIsDead { streams[0].forget() }
-        if reason == .thePeerHasPosted {
-            let peer = try await Node(1)
-            peer.transport.setPeer(2, urls: ["http://127.0.0.1:\(node.port)"])
-            peer.transport.send([Message(type: .heartbeatResponse, to: 2, from: 1, term: 3)])
-            try await node.log.wait("the post arrives") { !$0.received.isEmpty }
-            try await peer.stop()
-        }
         let proposals = (UInt8(1)...20).map(proposal)
         for proposal in proposals { send(proposal, on: streams[1]) }
-        try await node.log.wait("all proposals arrive") { $0.received.suffix(20) == proposals[...] }
+        try await node.log.wait("all proposals arrive") { $0.received == proposals }
         try await node.stop()
     }
 }
