@@ -51,6 +51,8 @@ final class Peer {
         picker.update(urls)
     }
 
+    func endWaiting() { for reader in readers { reader.endWaiting() } }
+
     func tick(_ now: NIODeadline) {
         for reader in readers { reader.tick(now) }
         appends.tick(now)

@@ -142,8 +142,6 @@ final class StreamReader: @unchecked Sendable {
         next?.cancel()
         next = nil
         if let open { retire(open) }
-        // The network works again, so those that still live can prove it.
-        for former in retired { former.probe() }
         attempts = []
         open = connection
         followBacklog()
@@ -186,10 +184,13 @@ final class StreamReader: @unchecked Sendable {
         let expired = retired.filter { $0.number < latest && (isFull || now >= $0.expiry) }
         retired.removeAll { connection in expired.contains { $0 === connection } }
         for connection in expired { connection.close() }
+        for connection in retired where connection.number < latest { connection.probe() }
         let (proposals, bytes) = order.release(upTo: earliest)
         core.receive(proposals, bytes: bytes, in: backlog)
         followBacklog()
     }
+
+    func endWaiting() { releaseProposals(.distantFuture) }
 
     func receiveFailed() {
         // The `Peer` may be gone after `stop()`, while its connection may still deliver something.
@@ -278,6 +279,7 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
     /// Bytes that have arrived since messages were last handed over.
     private var bytes = 0
     private var isPaused = false
+    private var isProbed = false
     /// When something last arrived; nil until the connection is made, which has a timeout of its own.
     private var readAt: NIODeadline?
     var lastRead: NIODeadline? {
@@ -349,10 +351,12 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
         reader.received(batch, bytes: bytes, on: self)
     }
 
-    /// Sends a TCP keepalive at once and every second, and ends the connection if one is not answered. A reader would otherwise never
-    /// learn that the peer or a firewall has forgotten it.
+    /// Sends a TCP keepalive at once and every second, and ends the connection if two in a row are not answered: one may be lost, and
+    /// writes wait meanwhile. A reader would otherwise never learn that the peer or a firewall has forgotten it.
     func probe() {
-        for (option, value) in [(TCP_KEEPCNT, 1), (TCP_KEEPINTVL, 1), (TCP_KEEPIDLE, 1)] {
+        if isProbed { return }
+        isProbed = true
+        for (option, value) in [(TCP_KEEPCNT, 2), (TCP_KEEPINTVL, 1), (TCP_KEEPIDLE, 1)] {
             // A Unix domain socket has none.
             try? channel?.syncOptions?.setOption(.tcpOption(NIOBSDSocket.Option(rawValue: option)), value: value)
         }

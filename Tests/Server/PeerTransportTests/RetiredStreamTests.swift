@@ -73,7 +73,7 @@ import Testing
         try await node.stop()
     }
 
-    enum Reason: CaseIterable { case itIsDead, tooManyWait }
+    enum Reason: CaseIterable { case itIsDead, tooManyWait, theLeaderChanges }
 
     /// The request timeout is too long to end their wait.
     @Test(arguments: Reason.allCases)
@@ -84,7 +84,10 @@ import Testing
         if reason == .itIsDead { streams[0].forget() }
         let proposals = (UInt8(1)...20).map(proposal)
         for proposal in proposals { send(proposal, on: streams[1]) }
-        try await node.log.wait("all proposals arrive") { $0.received == proposals }
+        try await node.log.wait("all proposals arrive") {
+            if reason == .theLeaderChanges { node.transport.leaderChanged() }
+            return $0.received == proposals
+        }
         try await node.stop()
     }
 }
