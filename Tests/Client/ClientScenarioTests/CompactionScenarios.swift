@@ -8,6 +8,7 @@ import Testing
     init() throws { etcd = try Scenario.client() }
 
     @Test func whatWasCompactedCannotBeWatched() async throws {
+        let etcd = try Scenario.client(ofOneMember: true)
         let first = try await etcd.put("key", "1").revision
         let last = try await etcd.put("key", "2").revision
         try await etcd.compact(at: last, waiting: true)

@@ -25,7 +25,12 @@ enum Scenario {
     }
 
     /// A client that sees only keys of its own.
-    static func client() throws -> Etcd { try Etcd(configuration()).namespace("scenarios/\(UUID().uuidString)/") }
+    /// - Parameter ofOneMember: for a watch that must know of earlier writes, which another member may not have applied yet.
+    static func client(ofOneMember: Bool = false) throws -> Etcd {
+        var configuration = try configuration()
+        if ofOneMember { configuration.endpoints = [configuration.endpoints[0]] }
+        return try Etcd(configuration).namespace("scenarios/\(UUID().uuidString)/")
+    }
 }
 
 extension Trait where Self == ConditionTrait {

@@ -83,6 +83,7 @@ import Testing
     }
 
     @Test func progressComesWhenAsked() async throws {
+        let etcd = try Scenario.client(ofOneMember: true)
         let revision = try await etcd.put("other", "1").revision
         let watch = try await etcd.watch("key")
         watch.requestProgress()
