@@ -125,7 +125,7 @@ let consensusTargets = group(
         library("EtcdRaft", ["EtcdInvariants", "EtcdRaftMessages"]),
     ],
     tests: [
-        tests("RaftMessagesTests", ["EtcdRaftMessages", "EtcdWireFormat"]),
+        tests("RaftMessagesTests", ["EtcdRaftMessages", "EtcdWireFormat", "TestSupport"]),
         tests(
             "RaftTests", ["EtcdRaft", "EtcdRaftMessages", "RaftTranscript", "TestSupport"],
             resources: [.copy("testdata")]),

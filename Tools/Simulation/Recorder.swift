@@ -31,7 +31,7 @@ final class Recorder {
         case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers, readCompactedHistory
         case waitedForCompaction, prefetched, waitedForSnapshot
         case readMoved, readCopied, readTimedOut, readEndedNearQuota
-        case joined, responseWaited, readAgain, endedWithoutLeader, addedInHaste
+        case joined, responseWaited, readAgain, endedWithoutLeader, addedInHaste, streamResumed, repeatSkipped
     }
 
     /// One happening; the numbers mean what the kind says.

@@ -2,8 +2,8 @@ import EtcdRaftMessages
 
 /// The network between members: for each direction of each pair a stream and, beside it, a pipeline.
 ///
-/// A stream keeps the order of what it carries, as TCP does. What is under way when it breaks is lost, and so is what is
-/// sent until it is there again. The pipeline carries each message for itself: they overtake one another, get lost, and
+/// A stream keeps the order of what it carries, as TCP does. What is under way when it breaks is lost unless the next connection
+/// resumes it, and so is what is sent until then. The pipeline carries each message for itself: they overtake one another, get lost, and
 /// what may come twice comes twice now and then.
 final class SimulatedNetwork {
     /// The condition of one direction between two members.
@@ -20,7 +20,11 @@ final class SimulatedNetwork {
         /// Goes up when the connection breaks; what was sent before never arrives.
         var epoch = 0
         var lastArrival: Int64 = 0
-        var connectedFrom: Int64 = 0
+        var isConnected = true
+        var unconfirmed = UnconfirmedMessages(byteLimit: heldLimit / 2)
+        var progress = StreamProgress(confirmedEvery: 5)
+        /// What the reader asks for: its request may be older than the last messages that it has read.
+        var asked = StreamPosition.unknown
         /// What waits for the partition to end, in order.
         var held: [Message] = []
         /// What waits for the pipeline.
@@ -33,11 +37,14 @@ final class SimulatedNetwork {
     private static let reconnection: ClosedRange<Int64> = 1_000...150_000
     /// Messages with more bytes of entries than this take the pipeline.
     private static let pipelineBytes = 1_024
+    /// How long a message may wait to be repeated, in microseconds: less than many partitions last.
+    private static let repeatedFor: Int64 = 2_000_000
 
     private let simulator: Simulator
     private var random: SimulationRandom
     private var conditions: [Condition] = []
     private var streams: [Stream] = []
+    private var sessions: UInt64 = 0
     private let capacity: Int
     /// The others have opened no streams to this member, so it posts all that it sends.
     private let unreachableMember: Int?
@@ -57,6 +64,7 @@ final class SimulatedNetwork {
         unreachableMember = dice.one(in: 8) ? dice.below(3) : nil
         conditions = Array(repeating: Condition(latency: latency), count: capacity * capacity)
         streams = Array(repeating: Stream(), count: capacity * capacity)
+        for link in streams.indices { connect(link / capacity, link % capacity) }
     }
 
     private func link(_ from: Int, _ to: Int) -> Int { from * capacity + to }
@@ -110,15 +118,32 @@ final class SimulatedNetwork {
         let link = link(from, to)
         let condition = conditions[link]
         if condition.lossOneIn > 0 && random.one(in: condition.lossOneIn) { breakStream(from, to) }
-        guard simulator.now >= streams[link].connectedFrom else { return lose(message, from, to) }
-        let arrival = max(streams[link].lastArrival, simulator.now + random.delay(around: condition.latency))
+        guard streams[link].isConnected else { return lose(message, from, to) }
+        streams[link].unconfirmed.add(message, bytes: 1, expiry: simulator.now + Self.repeatedFor)
+        write(message, from: from, to: to)
+    }
+
+    private func write(_ message: Message, from: Int, to: Int) {
+        let link = link(from, to)
+        let arrival = max(streams[link].lastArrival, simulator.now + random.delay(around: conditions[link].latency))
         streams[link].lastArrival = arrival
         let epoch = streams[link].epoch
         simulator.at(arrival) { [self] in
             guard streams[link].epoch == epoch else { return lose(message, from, to, isNoticed: false) }
             guard !conditions[link].isBlocked && streams[link].held.isEmpty else { return hold(message, from, to) }
-            hand(message, from, to)
+            read(message, from, to)
         }
+    }
+
+    private func read(_ message: Message, _ from: Int, _ to: Int) {
+        let link = link(from, to)
+        var messages = [message]
+        if let position = streams[link].progress.admit(&messages, bytes: 1) {
+            streams[link].unconfirmed.confirm(position)
+        }
+        if random.one(in: 2) { streams[link].asked = streams[link].progress.position }
+        if messages.isEmpty { simulator.recorder.note(.repeatSkipped, to, UInt64(from)) }
+        for message in messages { hand(message, from, to) }
     }
 
     private func hold(_ message: Message, _ from: Int, _ to: Int) {
@@ -132,9 +157,9 @@ final class SimulatedNetwork {
         let link = link(from, to)
         // After a long silence the other side has often given the connection up.
         if random.one(in: 2) { return breakStream(from, to) }
-        let held = streams[link].held
+        let (held, epoch) = (streams[link].held, streams[link].epoch)
         streams[link].held = []
-        for message in held { hand(message, from, to) }
+        for message in held where streams[link].epoch == epoch { read(message, from, to) }
     }
 
     /// On its own.
@@ -147,6 +172,7 @@ final class SimulatedNetwork {
         for _ in 0..<copies {
             simulator.after(2 * random.delay(around: condition.latency)) { [self] in
                 if isLost || conditions[link].isBlocked { return lose(message, from, to) }
+                if message.type == .propose, !streams[link].isConnected { streams[link].unconfirmed.dropAll() }
                 hand(message, from, to)
             }
         }
@@ -184,8 +210,25 @@ final class SimulatedNetwork {
         let link = link(from, to)
         streams[link].epoch += 1
         streams[link].held = []
-        streams[link].connectedFrom = simulator.now + random.within(Self.reconnection)
+        streams[link].isConnected = false
+        let epoch = streams[link].epoch
+        simulator.after(random.within(Self.reconnection)) { [self] in
+            if streams[link].epoch == epoch { connect(from, to) }
+        }
         simulator.recorder.note(.connectionReset, from, UInt64(to))
+    }
+
+    /// One connection in four cannot be resumed, as with upstream etcd.
+    private func connect(_ from: Int, _ to: Int) {
+        let link = link(from, to)
+        sessions += 1
+        streams[link].unconfirmed.expire(now: simulator.now)
+        let asked = random.one(in: 4) ? nil : streams[link].asked
+        let (start, repeated) = streams[link].unconfirmed.resume(at: asked, orBegin: sessions)
+        streams[link].progress.begin(at: start)
+        (streams[link].asked, streams[link].isConnected) = (streams[link].progress.position, true)
+        if !repeated.isEmpty { simulator.recorder.note(.streamResumed, from, UInt64(to)) }
+        for message in repeated { write(message, from: from, to: to) }
     }
 
     /// Breaks all streams of a member, as its end does.
@@ -193,6 +236,9 @@ final class SimulatedNetwork {
         for other in 0..<capacity where other != member {
             breakStream(member, other)
             breakStream(other, member)
+            streams[link(member, other)].unconfirmed = Stream().unconfirmed
+            streams[link(other, member)].progress = Stream().progress
+            streams[link(other, member)].asked = .unknown
         }
     }
 }

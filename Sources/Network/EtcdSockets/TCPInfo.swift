@@ -18,6 +18,12 @@ package struct TCPInfo {
         self.words = words
     }
 
+    /// Whether the peer's FIN or RST has come, though what it sent before may still be unread.
+    package var isClosedByPeer: Bool {
+        // `tcpi_state` is the first byte; these are TCP_CLOSE and TCP_CLOSE_WAIT.
+        [7, 8].contains(UInt8(truncatingIfNeeded: words[0].littleEndian))
+    }
+
     package var acknowledgedBytes: UInt64 { words[Self.places.acknowledged] }
 
     /// For how many microseconds it has had bytes to deliver that its peer had room for.

@@ -51,8 +51,6 @@ final class Peer {
         picker.update(urls)
     }
 
-    func endWaiting() { for reader in readers { reader.endWaiting() } }
-
     func tick(_ now: NIODeadline) {
         for reader in readers { reader.tick(now) }
         appends.tick(now)
@@ -114,12 +112,30 @@ final class Peer {
     }
 
     /// The peer, whose server has `version`, has opened one of its streams.
-    func attach(_ connection: PeerServerConnection, _ kind: StreamKind, version: String) {
+    func attach(_ connection: PeerServerConnection, _ kind: StreamKind, at position: StreamPosition?, version: String) {
         status.serverVersion = version
         if kind == .appends { core.events.connected(id) }
-        (kind == .appends ? appends : messages).attach(connection)
+        (kind == .appends ? appends : messages).attach(connection, at: position)
         flush()
         activate()
+    }
+
+    /// Tells the peer how far one of its streams was read. Without a stream for that, it keeps its messages until they expire.
+    func confirm(_ position: StreamPosition) {
+        guard messages.isOpen else { return }
+        messages.send(Message(confirming: position))
+        messages.flush()
+    }
+
+    func confirmed(_ position: StreamPosition) {
+        appends.unconfirmed.confirm(position)
+        messages.unconfirmed.confirm(position)
+    }
+
+    /// The peer has accepted a posted proposal.
+    func postedProposal() {
+        // On an open stream, what is unconfirmed came after the post.
+        if !messages.isOpen { messages.unconfirmed.dropAll() }
     }
 
     // MARK: Liveness
@@ -219,8 +235,7 @@ enum PeerTimeout {
     /// to the next, which is about how long connecting takes once the network is back. The earlier attempt goes on meanwhile.
     static let redial = TimeAmount.milliseconds(100)
     static let nextAttempt = TimeAmount.milliseconds(300)
-    /// How long an open stream may be silent before another is requested. etcd sends a heartbeat on an idle stream
-    /// every 1.7 s. If the peer was only paused, nothing is lost: the old stream is read to its end.
+    /// How long a stream that can be resumed may be silent before another connection is requested: one link heartbeat may be late.
     static let suspiciousSilence = TimeAmount.milliseconds(2500)
     /// From one probe to the next.
     static let probe = TimeAmount.seconds(4)

@@ -28,7 +28,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         /// The response is being made.
         case answering
         /// The response is a stream that does not end.
-        case streaming(StreamWriter?)
+        case streaming(StreamWriter)
         case closed
     }
 
@@ -68,7 +68,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     func channelInactive(context: ChannelHandlerContext) {
         switch state {
-        case .streaming(let writer): writer?.detached(self)
+        case .streaming(let writer): writer.detached(self)
         case .receiving(let receiver): receiver.abandon()
         default: break
         }
@@ -279,9 +279,10 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
                 return answerStream(.unknownSender, headers)
             }
             guard headers.raftTo == core.identity.memberText else { return answerStream(.receiverMismatch, headers) }
-            beginStream()
-            // The peer may be gone by now, which shows when the response's head is written.
-            if case .streaming = state { peer.attach(self, kind, version: headers.serverVersion) }
+            // After a pause, requests that the peer has given up are still queued. They must not replace its stream.
+            if let channel, TCPInfo(channel).isClosedByPeer { return channel.close(promise: nil) }
+            let position = head.headers.first(name: PeerHeader.streamPosition).flatMap(StreamPosition.init(text:))
+            peer.attach(self, kind, at: position, version: headers.serverVersion)
         }
     }
 
@@ -292,23 +293,20 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         answer(response)
     }
 
-    private func beginStream() {
-        state = .streaming(nil)
+    /// Responds with the stream from `start`. From now on, `writer` is notified when the connection ends.
+    func beginStream(at start: StreamPosition, for writer: StreamWriter) {
+        state = .streaming(writer)
         var headers: HTTPHeaders = [
             PeerHeader.serverVersion: core.settings.serverVersion,
             PeerHeader.clusterID: core.identity.clusterText, "Transfer-Encoding": "chunked",
         ]
         if let port = channel?.remoteAddress?.port { headers.add(name: PeerHeader.remotePort, value: String(port)) }
+        if start != .unknown { headers.add(name: PeerHeader.streamPosition, value: start.text) }
         write(.head(HTTPResponseHead(version: .http1_1, status: .ok, headers: headers)))
         channel?.flush()
         // So that it is writable only while nothing waits.
         try? channel?.syncOptions?.setOption(.writeBufferWaterMark, value: .init(low: 1, high: 1))
         streamContext = try? channel?.pipeline.syncOperations.context(handlerType: HTTPResponseEncoder.self)
-    }
-
-    /// From now on, `writer` is notified when the connection ends.
-    func streams(for writer: StreamWriter) {
-        if case .streaming = state { state = .streaming(writer) }
     }
 
     /// Writes a chunk of the stream, preceded by its length and followed by its terminator. Returns whether the network has taken

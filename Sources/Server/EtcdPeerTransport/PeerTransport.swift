@@ -161,11 +161,6 @@ package final class PeerTransport: Sendable {
             })
     }
 
-    /// Proposals wait for earlier streams no longer, since their senders' next ones go to another member.
-    package func leaderChanged() {
-        put(.perform { core in for peer in core.peers.values { peer.endWaiting() } })
-    }
-
     /// Ends the connections to all peers except `ids`, without refusing them when they come back.
     package func keepOnlyPeers(_ ids: Set<UInt64>) {
         put(.perform { core in for id in core.peers.keys where !ids.contains(id) { core.dropPeer(id) } })

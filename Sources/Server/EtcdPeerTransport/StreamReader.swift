@@ -1,6 +1,5 @@
 import EtcdMembership
 import EtcdRaftMessages
-import Glibc
 import Logging
 import NIOCore
 import NIOHTTP1
@@ -9,13 +8,13 @@ import NIOHTTP1
 ///
 /// During a partition, the system's delays between retransmissions grow to seconds, for open connections as well as for
 /// new ones. So another attempt begins while earlier ones still wait for a response, and also while an open stream is
-/// silent. The first one that the peer accepts replaces the others.
+/// silent. The first one that the peer accepts replaces the others, and resumes the stream (``StreamPosition``).
 final class StreamReader: @unchecked Sendable {
     /// How many attempts may wait at a time. With ``PeerTimeout/nextAttempt`` this covers the default time to connect;
     /// with a longer one, the next attempt only begins later.
     private static let attemptLimit = 7
-    /// Silence retires one connection in each read timeout, so these hold more than a request timeout's proposals.
-    private static let retiredLimit = 3
+    /// The peer keeps what it has written until that is confirmed, which costs one small message.
+    private static let confirmedEvery = 256 << 10
 
     private let kind: StreamKind
     private unowned let peer: Peer
@@ -23,11 +22,9 @@ final class StreamReader: @unchecked Sendable {
     private let core: TransportCore
     /// The stream, once the peer has accepted it.
     private var open: StreamReaderConnection?
-    /// Those that were replaced or have timed out, oldest first. They are read to their end, since nobody sends proposals again, nor
-    /// the entries of a leader that has stepped down.
-    private var retired: [StreamReaderConnection] = []
-    private var order = StreamOrder()
-    private var dialled: UInt64 = 0
+    /// Whether that has been silent for the read timeout. It stays until another replaces it: its end would make the peer post.
+    private var isSilent = false
+    private var progress = StreamProgress(confirmedEvery: confirmedEvery)
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
     private var next: Scheduled<Void>?
@@ -63,14 +60,11 @@ final class StreamReader: @unchecked Sendable {
     private func followBacklog() {
         let holdsBack = backlog.holdsBack()
         open?.setPaused(holdsBack)
-        for connection in retired { connection.setPaused(holdsBack) }
     }
 
-    private var awaited: [StreamReaderConnection] { attempts + [open].compactMap { $0 } }
+    private var connections: [StreamReaderConnection] { attempts + [open].compactMap { $0 } }
 
-    private var earliest: UInt64 { retired.reduce(open?.number ?? .max) { min($0, $1.number) } }
-
-    var isOpen: Bool { open != nil }
+    var isOpen: Bool { open != nil && !isSilent }
 
     /// Asks the peer for the stream.
     func dial() {
@@ -78,8 +72,7 @@ final class StreamReader: @unchecked Sendable {
         next = nil
         guard !isStopped, attempts.count < Self.attemptLimit, let url = peer.picker.pick() else { return }
         let decoder = StreamDecoder(kind, from: id, to: core.settings.memberID)
-        dialled += 1
-        let connection = StreamReaderConnection(self, number: dialled, url: url, decoder: decoder)
+        let connection = StreamReaderConnection(self, url: url, decoder: decoder)
         attempts.append(connection)
         schedule(PeerTimeout.nextAttempt)
         core.dialer.connect(to: url, handler: connection).whenComplete { [self] result in
@@ -111,7 +104,10 @@ final class StreamReader: @unchecked Sendable {
     private func isWanting(_ now: NIODeadline) -> Bool {
         if attempts.contains(where: { $0.lastRead != nil }) { return false }
         guard let lastRead = open?.lastRead else { return true }
-        return now - lastRead > PeerTimeout.suspiciousSilence
+        if progress.isResumable { return now - lastRead > PeerTimeout.suspiciousSilence }
+        // Replacing it loses what it holds. A follower that is cut off forwards for up to two election timeouts.
+        let awaited = 2 * core.settings.electionMilliseconds + core.settings.requestTimeout
+        return now - lastRead > .milliseconds(max(awaited, core.settings.readTimeout))
     }
 
     private func ask(_ connection: StreamReaderConnection, _ channel: any Channel) {
@@ -129,33 +125,27 @@ final class StreamReader: @unchecked Sendable {
         connection.lastRead = .now()
         var headers = core.headers(to: connection.url)
         headers.add(name: PeerHeader.raftTo, value: Identity.text(id))
+        headers.add(name: PeerHeader.streamPosition, value: progress.position.text)
         let head = HTTPRequestHead(
             version: .http1_1, method: .GET, uri: "\(kind.path)/\(core.identity.memberText)", headers: headers)
         channel.write(HTTPClientRequestPart.head(head), promise: nil)
         channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
     }
 
-    /// The peer has accepted the stream.
-    func opened(_ connection: StreamReaderConnection, isDirect: Bool) {
+    /// The peer has accepted the stream, and writes it from `start`.
+    func opened(_ connection: StreamReaderConnection, at start: StreamPosition, isDirect: Bool) {
         guard attempts.contains(where: { $0 === connection }) else { return }
         self.isDirect = isDirect
         next?.cancel()
         next = nil
-        if let open { retire(open) }
-        attempts = []
-        open = connection
+        let former = open
+        (attempts, open, isSilent) = ([], connection, false)
+        progress.begin(at: start)
+        former?.close()
         followBacklog()
         peer.activate()
         peer.streamsChanged()
         log(.info, "established TCP streaming connection with remote peer")
-    }
-
-    private func retire(_ connection: StreamReaderConnection) {
-        // Another takes over after that silence, and the callers of what this one holds wait for a request timeout.
-        let timeout = TimeAmount.milliseconds(core.settings.requestTimeout)
-        connection.expiry = (connection.lastRead ?? .now()) + PeerTimeout.suspiciousSilence + timeout
-        retired.append(connection)
-        if retired.count > Self.retiredLimit { retired.removeFirst().close() }
     }
 
     /// The peer has refused.
@@ -164,78 +154,70 @@ final class StreamReader: @unchecked Sendable {
         failed(connection, .status(Int(status), text))
     }
 
-    func received(_ messages: [Message], bytes: Int, on connection: StreamReaderConnection) {
-        if connection.number <= earliest, order.isEmpty {
-            core.receive(messages, bytes: bytes, in: backlog)
-        } else {
-            for message in messages where message.type == .propose { order.add(message, from: connection.number) }
-            let others = messages.filter { $0.type != .propose }
-            core.receive(others, bytes: others.reduce(0) { $0 + Outbox.entryBytes(of: $1) }, in: backlog)
-            releaseProposals(.now())
-        }
+    func received(_ messages: consuming [Message], bytes: Int, on connection: StreamReaderConnection) {
+        guard connection === open else { return }
+        let confirmation = progress.admit(&messages, bytes: bytes + messages.count * Outbox.messageCost)
+        core.receive(messages, bytes: bytes, in: backlog)
         followBacklog()
+        if let confirmation, !isStopped { peer.confirm(confirmation) }
     }
 
-    /// Passes on the proposals that no earlier stream holds up any more. One that has expired is closed for them, and so
-    /// are all if too many wait: pausing their stream would cut off its heartbeats.
-    private func releaseProposals(_ now: NIODeadline) {
-        guard let latest = order.latest else { return }
-        let isFull = order.bytes > core.settings.backlogBytes
-        let expired = retired.filter { $0.number < latest && (isFull || now >= $0.expiry) }
-        retired.removeAll { connection in expired.contains { $0 === connection } }
-        for connection in expired { connection.close() }
-        for connection in retired where connection.number < latest { connection.probe() }
-        let (proposals, bytes) = order.release(upTo: earliest)
-        core.receive(proposals, bytes: bytes, in: backlog)
-        followBacklog()
+    func receiveFailed(on connection: StreamReaderConnection) {
+        guard connection === open else { return }
+        // Resuming would bring the same bytes again.
+        progress.begin(at: .unknown)
+        peer.receiveFailed()
     }
 
-    func endWaiting() { releaseProposals(.distantFuture) }
-
-    func receiveFailed() {
-        // The `Peer` may be gone after `stop()`, while its connection may still deliver something.
-        if !isStopped { peer.receiveFailed() }
+    /// `count` bytes have arrived, with the peer's `confirmation` of one of this member's streams, if any.
+    func read(_ count: Int, confirmation: StreamPosition?, on connection: StreamReaderConnection) {
+        guard connection === open else { return }
+        peer.received(count)
+        if let confirmation { peer.confirmed(confirmation) }
+        guard isSilent else { return }
+        isSilent = false
+        peer.activate()
+        peer.streamsChanged()
     }
 
-    func read(_ count: Int) {
-        if !isStopped { peer.received(count) }
-    }
-
-    /// The connection has ended, or is no longer relied on.
-    func failed(_ connection: StreamReaderConnection, _ reason: TransportError, isSilent: Bool = false) {
+    /// The connection has ended or will be of no use.
+    func failed(_ connection: StreamReaderConnection, _ reason: TransportError) {
         guard !isStopped else { return }
         if connection === open {
             open = nil
-            log(.warning, "lost TCP streaming connection with remote peer", ["error": .string("\(reason)")])
-            peer.deactivate("read on \(kind.name)", reason)
-            peer.streamsChanged()
+            noteLoss(reason)
         } else if let position = attempts.firstIndex(where: { $0 === connection }) {
             attempts.remove(at: position)
             peer.picker.unreachable(connection.url)
-            if open == nil { peer.deactivate("dial \(kind.name)", reason) }
+            if !isOpen { peer.deactivate("dial \(kind.name)", reason) }
             peer.complain(reason)
         } else {
-            retired.removeAll { $0 === connection }
-            connection.close()
-            return releaseProposals(.now())
+            return
         }
-        if isSilent { retire(connection) } else { connection.close() }
-        releaseProposals(.now())
+        connection.close()
         schedule(PeerTimeout.redial)
     }
 
+    private func noteLoss(_ reason: TransportError) {
+        log(.warning, "lost TCP streaming connection with remote peer", ["error": .string("\(reason)")])
+        peer.deactivate("read on \(kind.name)", reason)
+        peer.streamsChanged()
+    }
+
     func discount(_ pause: TimeAmount, now: NIODeadline) {
-        for connection in awaited { connection.lastRead = connection.lastRead.map { min($0 + pause, now) } }
+        for connection in connections { connection.lastRead = connection.lastRead.map { min($0 + pause, now) } }
     }
 
     func tick(_ now: NIODeadline) {
         let limit = TimeAmount.milliseconds(core.settings.readTimeout)
-        for connection in awaited {
-            if let lastRead = connection.lastRead, now - lastRead > limit {
-                failed(connection, .timedOut, isSilent: true)
+        for connection in connections {
+            guard let lastRead = connection.lastRead, now - lastRead > limit else { continue }
+            if connection !== open {
+                failed(connection, .timedOut)
+            } else if !exchange(&isSilent, with: true) {
+                noteLoss(.timedOut)
             }
         }
-        releaseProposals(now)
         // A peer whose URLs could not be used may have new ones.
         if next == nil, isWanting(now) { dial() }
     }
@@ -243,8 +225,8 @@ final class StreamReader: @unchecked Sendable {
     func stop() {
         isStopped = true
         next?.cancel()
-        for connection in awaited + retired { connection.close() }
-        (attempts, open, retired, order) = ([], nil, [], StreamOrder())
+        for connection in connections { connection.close() }
+        (attempts, open) = ([], nil)
     }
 
     private func log(_ level: Logger.Level, _ text: Logger.Message, _ more: Logger.Metadata = [:]) {
@@ -267,9 +249,6 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
     /// The URL that this connection dials. If it fails, that does not count against a URL that later attempts have
     /// moved on to.
     let url: ServiceURL
-    let number: UInt64
-    /// Once it is retired: until when later proposals wait for it.
-    var expiry = NIODeadline.distantFuture
     private let reader: StreamReader
     private var decoder: StreamDecoder
     private var channel: (any Channel)?
@@ -279,7 +258,6 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
     /// Bytes that have arrived since messages were last handed over.
     private var bytes = 0
     private var isPaused = false
-    private var isProbed = false
     /// When something last arrived; nil until the connection is made, which has a timeout of its own.
     private var readAt: NIODeadline?
     var lastRead: NIODeadline? {
@@ -287,8 +265,7 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
         set { readAt = newValue }
     }
 
-    init(_ reader: StreamReader, number: UInt64, url: ServiceURL, decoder: StreamDecoder) {
-        self.number = number
+    init(_ reader: StreamReader, url: ServiceURL, decoder: StreamDecoder) {
         self.reader = reader
         self.url = url
         self.decoder = decoder
@@ -308,7 +285,8 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
         case .head(let head):
             if head.status == .ok {
                 let port = head.headers.first(name: PeerHeader.remotePort).flatMap { Int($0) }
-                reader.opened(self, isDirect: port != nil && port == context.localAddress?.port)
+                let start = head.headers.first(name: PeerHeader.streamPosition).flatMap(StreamPosition.init(text:))
+                reader.opened(self, at: start ?? .unknown, isDirect: port != nil && port == context.localAddress?.port)
             } else if head.status.code >= 200 {
                 refusal = (head.status.code, "")
             }
@@ -324,16 +302,16 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
     }
 
     private func decode(_ chunk: ByteBuffer) {
-        reader.read(chunk.readableBytes)
         bytes += chunk.readableBytes
         do throws(PeerProtocolError) {
             try chunk.readableBytesView.withUnsafeBytes { (bytes) throws(PeerProtocolError) in
                 try decoder.feed(bytes, into: &messages)
             }
+            reader.read(chunk.readableBytes, confirmation: decoder.takeConfirmation(), on: self)
         } catch {
             // The messages before the damage are complete.
             handOver()
-            reader.receiveFailed()
+            reader.receiveFailed(on: self)
             reader.failed(self, .malformed("\(error)"))
         }
     }
@@ -349,17 +327,6 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
         let bytes = bytes
         self.bytes = 0
         reader.received(batch, bytes: bytes, on: self)
-    }
-
-    /// Sends a TCP keepalive at once and every second, and ends the connection if two in a row are not answered: one may be lost, and
-    /// writes wait meanwhile. A reader would otherwise never learn that the peer or a firewall has forgotten it.
-    func probe() {
-        if isProbed { return }
-        isProbed = true
-        for (option, value) in [(TCP_KEEPCNT, 2), (TCP_KEEPINTVL, 1), (TCP_KEEPIDLE, 1)] {
-            // A Unix domain socket has none.
-            try? channel?.syncOptions?.setOption(.tcpOption(NIOBSDSocket.Option(rawValue: option)), value: value)
-        }
     }
 
     /// Pauses or resumes reading.

@@ -18,6 +18,7 @@ final class StreamWriter: @unchecked Sendable {
     var peer: Peer?
     private var encoder: StreamEncoder
     private var connection: PeerServerConnection?
+    var unconfirmed: UnconfirmedMessages
     /// A chunk of the response, whose length is filled in when it is written.
     private var batch = ByteBuffer()
     private var batchedMessages = 0
@@ -40,25 +41,34 @@ final class StreamWriter: @unchecked Sendable {
         encoder = StreamEncoder(kind)
         self.id = id
         self.core = core
+        // Far above what the buffers of a connection hold.
+        unconfirmed = UnconfirmedMessages(byteLimit: PeerBacklog.byteLimit)
     }
 
     private var kind: StreamKind { encoder.kind }
     /// Whether the peer has opened the stream.
     var isOpen: Bool { connection != nil }
 
-    /// The peer has opened the stream. If there was one already, the new one replaces it.
-    func attach(_ new: PeerServerConnection) {
+    /// The peer has opened the stream, and has read it up to `position` if it can resume. `new` replaces any other connection.
+    func attach(_ new: PeerServerConnection, at position: StreamPosition?) {
         write()
-        // The peer reads on, and not everything would be sent again.
-        end("replaced", finishes: true)
+        let (start, repeated) = unconfirmed.resume(at: position, orBegin: .random(in: 1 ... .max))
+        if start.session == position?.session {
+            connection.take()?.close()
+        } else {
+            // A peer that cannot resume may read on.
+            end("replaced", finishes: true)
+        }
         if kind == .messages { new.limitUnsentBytes(to: Outbox.chunkSize) }
         encoder = StreamEncoder(kind)
         connection = new
-        new.streams(for: self)
         (waitingMessages, waitingBytes, writtenBytes, takenBytes) = (0, 0, 0, 0)
         (lastWrite, lastProgress) = (.now(), .now())
-        peer?.streamsChanged()
         log(.info, "established TCP streaming connection with remote peer")
+        new.beginStream(at: start, for: self)
+        // The peer may be gone by now, which shows when something is written.
+        for message in repeated where isOpen { addToBatch(message) }
+        peer?.streamsChanged()
     }
 
     private var unsentBytes: Int { waitingBytes + (batchedMessages > 0 ? batch.readableBytes : 0) }
@@ -87,6 +97,14 @@ final class StreamWriter: @unchecked Sendable {
     }
 
     private func encode(_ message: Message) {
+        if !message.isLinkHeartbeat {
+            let expiry = NIODeadline.now().milliseconds + core.settings.requestTimeout
+            unconfirmed.add(message, bytes: Outbox.messageCost + Outbox.entryBytes(of: message), expiry: expiry)
+        }
+        addToBatch(message)
+    }
+
+    private func addToBatch(_ message: Message) {
         let size = encoder.size(of: message)
         if batchedMessages == 0 { batch.writeRepeatingByte(0, count: Self.chunkHeadSize) }
         batch.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { memory in
@@ -173,6 +191,7 @@ final class StreamWriter: @unchecked Sendable {
     func discount(_ pause: TimeAmount, now: NIODeadline) { lastProgress = min(lastProgress + pause, now) }
 
     func tick(_ now: NIODeadline) {
+        unconfirmed.expire(now: now.milliseconds)
         guard let connection else { return }
         if waitingBytes > 0 {
             // A slow network takes a large batch bit by bit, and a full send buffer takes nothing until a third of it has drained.

@@ -47,13 +47,6 @@ final class RawClient {
         descriptor = -1
     }
 
-    /// Forgets the connection without a word to the other side, as a machine does that restarts. That takes root; others close it.
-    func forget() {
-        var isOn: CInt = 1
-        setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_REPAIR, &isOn, socklen_t(MemoryLayout<CInt>.size))
-        close()
-    }
-
     /// Writes all of `bytes`, or stops when the other side has closed.
     func write(_ bytes: [UInt8]) {
         var done = 0

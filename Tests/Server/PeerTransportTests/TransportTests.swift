@@ -178,15 +178,16 @@ import Testing
             try await Node(2, readTimeout: 3_600_000), try await Node(3, readTimeout: 100)
         )
         var streams: [[RawClient]] = []
-        for (node, count) in [(patient, 2), (impatient, 10)] {
+        for node in [patient, impatient] {
             let (listener, port) = try Node.listen(0)
             defer { close(listener) }
             node.transport.setPeer(1, urls: ["http://127.0.0.1:\(port)"])
-            streams.append(try unanswered(listener, count: count))
+            streams.append(try unanswered(listener, count: 2))
         }
-        // Only the last few of those that have timed out are still read.
-        _ = streams[1][0].read { _ in false }
-        #expect(streams[1][0].isClosedByPeer)
+        for stream in streams[1] {
+            _ = stream.read { _ in false }
+            #expect(stream.isClosedByPeer)
+        }
         #expect(streams[0].allSatisfy { !$0.isClosedByPeer })
         try await patient.stop()
         try await impatient.stop()
@@ -236,7 +237,7 @@ import Testing
         node.transport.setPeer(1, urls: ["http://127.0.0.1:\(port)"])
         var streams: [(path: String, client: RawClient)] = []
         var others: [RawClient] = []
-        let agreement = "HTTP/1.1 200 OK\r\nX-Server-Version: 3.4.23\r\nTransfer-Encoding: chunked\r\n\r\n"
+        let agreement = "HTTP/1.1 200 OK\r\nX-Stream-Position: 7/0\r\nTransfer-Encoding: chunked\r\n\r\n"
         while streams.count < 3 {
             let client = RawClient(accepting: listener)
             let head = try #require(client.read { String(decoding: $0, as: UTF8.self).hasSuffix("\r\n\r\n") })
@@ -253,8 +254,9 @@ import Testing
                 #expect(!former.client.isClosedByPeer)
             }
         }
-        let latest = streams[2]
-        try await waitForStatus(node, of: 1, "the silent ones are given up") { $0.streamsIn == 0 }
+        let (latest, former) = (streams[2], try #require(streams.first { $0.path == streams[2].path }))
+        try await waitForStatus(node, of: 1, "the silent ones count as lost") { $0.streamsIn == 0 }
+        #expect(!former.client.isClosedByPeer)
         // By now there was time for several attempts: the one that waits for its answer was not given up for others.
         #expect(!latest.client.isClosedByPeer)
         while RawClient.isAsked(listener) {
@@ -265,7 +267,28 @@ import Testing
         }
         latest.client.write(agreement)
         try await waitForStatus(node, of: 1, "the new one is taken") { $0.streamsIn > 0 }
+        try await node.log.wait("the silent one is closed") { _ in former.client.isClosedByPeer }
         #expect(!latest.client.isClosedByPeer)
+        try await node.stop()
+    }
+
+    @Test("A silent stream that cannot be resumed is kept while clients may wait for what it holds")
+    func upstreamStream() async throws {
+        let node = try await Node(2, readTimeout: 3_000, electionMilliseconds: 3_600_000)
+        let (listener, port) = try Node.listen(0)
+        defer { close(listener) }
+        node.transport.setPeer(1, urls: ["http://127.0.0.1:\(port)"])
+        let streams = try unanswered(listener, count: 2)
+        for stream in streams { stream.write("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n") }
+        try await waitForStatus(node, of: 1, "they are open") { $0.streamsIn == 2 }
+        try await waitForStatus(node, of: 1, "they count as lost") { $0.streamsIn == 0 }
+        while RawClient.isAsked(listener) {
+            let head = RawClient(accepting: listener).read { String(decoding: $0, as: UTF8.self).hasSuffix("\r\n\r\n") }
+            #expect(!String(decoding: head ?? [], as: UTF8.self).hasPrefix("GET /raft/stream/"))
+        }
+        // A link heartbeat of the appends, or the beginning of a length.
+        for stream in streams { stream.write("1\r\n\0\r\n") }
+        try await waitForStatus(node, of: 1, "they are back") { $0.streamsIn == 2 && $0.activeSince != nil }
         try await node.stop()
     }
 

@@ -1,3 +1,5 @@
+import EtcdRaftMessages
+
 /// The names of the headers of the peer protocol, as etcd writes them.
 package enum PeerHeader {
     package static let clusterID = "X-Etcd-Cluster-ID"
@@ -8,6 +10,8 @@ package enum PeerHeader {
     package static let peerURLs = "X-PeerURLs"
     /// Of the response that opens a stream: the port from which the request has come. It shows the reader whether a proxy is between.
     package static let remotePort = "X-Remote-Port"
+    /// Of the request for a stream: how far it was read; and of the response: where it begins. etcd's members ignore it.
+    package static let streamPosition = "X-Stream-Position"
     /// A trailer of a posted snapshot: the SHA-256 of the database in hexadecimal digits. etcd's members do not send
     /// it, and ignore it.
     package static let databaseSHA256 = "X-Database-SHA256"
@@ -45,6 +49,18 @@ package struct PeerHeaders: Sendable {
     package static func id(_ text: some StringProtocol) -> UInt64? {
         guard (1...16).contains(text.utf8.count), text.utf8.allSatisfy({ $0 != UInt8(ascii: "+") }) else { return nil }
         return UInt64(text, radix: 16)
+    }
+}
+
+extension StreamPosition {
+    /// Session and count in hexadecimal digits, with a slash between.
+    var text: String { "\(String(session, radix: 16))/\(String(count, radix: 16))" }
+
+    init?(text: String) {
+        let parts = text.split(separator: "/", maxSplits: 1)
+        guard parts.count == 2, let session = PeerHeaders.id(parts[0]), let count = PeerHeaders.id(parts[1])
+        else { return nil }
+        self.init(session: session, count: count)
     }
 }
 

@@ -43,6 +43,7 @@ package struct StreamDecoder: Sendable {
     private var append = Message(type: .append)
     private var entriesLeft = 0
     private var entryBytes = 0
+    private var confirmation: StreamPosition?
 
     /// The decoder of a stream that has just begun, from the member `from` to the member `to`.
     package init(_ kind: StreamKind, from: UInt64, to: UInt64) {
@@ -51,6 +52,9 @@ package struct StreamDecoder: Sendable {
         self.to = to
         next = Self.start(of: kind)
     }
+
+    /// The latest that has arrived, which stands for the earlier ones.
+    package mutating func takeConfirmation() -> StreamPosition? { confirmation.take() }
 
     private static func start(of kind: StreamKind) -> Part {
         kind == .appends ? .frameType : .messageLength
@@ -100,7 +104,12 @@ package struct StreamDecoder: Sendable {
         while bytes.count - position >= next.length {
             let part = UnsafeRawBufferPointer(rebasing: bytes[position..<position + next.length])
             position += part.count
-            if let message = try step(part), !message.isLinkHeartbeat { messages.append(message) }
+            guard let message = try step(part) else { continue }
+            if message.isLinkHeartbeat {
+                confirmation = message.confirmation ?? confirmation
+            } else {
+                messages.append(message)
+            }
         }
         return position
     }

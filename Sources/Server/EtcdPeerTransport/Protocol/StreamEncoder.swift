@@ -8,6 +8,14 @@ extension Message {
 
     /// Whether this is a ``linkHeartbeat``.
     package var isLinkHeartbeat: Bool { type == .heartbeat && from == 0 && to == 0 }
+
+    /// A ``linkHeartbeat`` that tells the writer of a stream how far that was read.
+    package init(confirming position: StreamPosition) {
+        self.init(type: .heartbeat, term: position.session, index: position.count)
+    }
+
+    /// What a ``linkHeartbeat`` confirms.
+    var confirmation: StreamPosition? { term == 0 ? nil : StreamPosition(session: term, count: index) }
 }
 
 /// Encodes the frames of one stream.

@@ -407,9 +407,8 @@ final class MemberThread: @unchecked Sendable {
     }
 
     private func noteLeader(_ leader: UInt64) {
-        guard running.status.leader.exchange(leader, ordering: .relaxed) != leader else { return }
-        running.peers.leaderChanged()
-        if leader != 0 { running.status.leaderChanges.add(1, ordering: .relaxed) }
+        guard running.status.leader.exchange(leader, ordering: .relaxed) != leader, leader != 0 else { return }
+        running.status.leaderChanges.add(1, ordering: .relaxed)
     }
 
     // MARK: Answers
