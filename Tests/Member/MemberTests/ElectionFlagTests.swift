@@ -78,6 +78,8 @@ import Testing
         let afterwards = ask(&led)
         #expect([off, tooLate, followed, afterwards] == [false, false, false, false])
         let without = alone.shallBeAdvanced(now: 1_000, hasLeader: false, others: []) { _ in true }
-        #expect(!without)
+        // The first tick comes before the log has named the members.
+        let replayed = ask(&alone)
+        #expect(!without && replayed)
     }
 }
