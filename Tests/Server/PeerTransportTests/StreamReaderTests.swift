@@ -1,4 +1,6 @@
 import EtcdDisk
+import EtcdMembership
+import EtcdRaftMessages
 import EtcdWriteAheadLog
 import Logging
 import NIOCore
@@ -32,8 +34,11 @@ import Testing
                 peer.stop()
             }
             #expect(gone == nil)
-            reader.receiveFailed()
-            reader.read(1)
+            let connection = StreamReaderConnection(
+                reader, url: try ServiceURL(parsing: "http://127.0.0.1:1"),
+                decoder: StreamDecoder(.appends, from: 2, to: 1))
+            reader.receiveFailed(on: connection)
+            reader.read(1, confirmation: .unknown, on: connection)
         }.get()
         try await loop.flatSubmit { core.stop() }.get()
     }
