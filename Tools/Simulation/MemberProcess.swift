@@ -100,6 +100,7 @@ final class MemberProcess {
             opened.core.applier.backend.scrubTarget, interval: machine.configuration.scrubMilliseconds,
             now: machine.clock, unixMilliseconds: unixMilliseconds, pace: thresholds.scrub)
         watch = WatchWork(opened, random: self.random)
+        judgeSurvey()
     }
 
     // MARK: Time

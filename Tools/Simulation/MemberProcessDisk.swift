@@ -124,7 +124,7 @@ extension MemberProcess {
     func order(_ order: BackendWork.Order) {
         var order = order
         if case .purge(let index, var needed) = order {
-            if makes(.purgesAsFollower), !core.isLeader { needed = nil }
+            if makes(.purgesAsFollower), !core.isLeader { needed.from = .max }
             order = .purge(snapshotIndex: index, needed: needed)
             judgePurge(snapshotIndex: index, needed: needed)
         }

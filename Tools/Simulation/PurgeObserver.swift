@@ -2,16 +2,30 @@ import EtcdMemberCore
 import EtcdWriteAheadLog
 
 extension MemberProcess {
+    /// A member that starts can send the entries before its snapshot that etcd might still have in memory.
+    func judgeSurvey() {
+        let (start, commit) = (core.appliedIndex, opened.directory.restored.hardState.commit)
+        if core.firstAvailableIndex <= start { return world.recorder.note(.surveyedWAL, machine.number, start) }
+        guard core.settings.catchesUpFromWAL, !core.isOnlyMember, start > max(1, core.lastEntryNotWorthSending),
+            start + machine.configuration.snapshotCount > commit,
+            let log = try? WriteAheadLog.read(disk: machine.disk, directory: paths.wal).entries
+        else { return }
+        // Only in its first term with a leader can no entry have been replaced.
+        world.recorder.check(
+            log.count < start || log[Int(start) - 1].term != 2 || log.last?.term != 2,
+            "m\(machine.number) has forgotten the entries before its snapshot \(start)")
+    }
+
     /// On a disk that is nearly full, a new segment leaves nothing for another purge.
     func judgeEarlyPurge() {
-        guard machine.disk.faults.spaceLimit != nil else { return }
+        guard let free = try? machine.disk.freeBytes(paths.wal), free < 2 * core.settings.snapshotBytes else { return }
         let kept = BackendWork.Kept(machine.configuration).segments
         let left = (try? WriteAheadLog.purge(disk: machine.disk, directory: paths.wal, keeping: kept)) ?? []
         world.recorder.check(left.isEmpty, "m\(machine.number) keeps \(left.count) old segments on a full disk")
     }
 
     /// Leader or not, a member keeps the entries that it could send to one that was up to date at a purge and is away since.
-    func judgePurge(snapshotIndex: UInt64, needed: BackendWork.NeededLog?) {
+    func judgePurge(snapshotIndex: UInt64, needed: BackendWork.NeededLog) {
         guard core.settings.catchesUpFromWAL else { return }
         let (flags, given) = (machine.configuration, core.lastEntryNotWorthSending)
         world.recorder.check(
@@ -30,7 +44,7 @@ extension MemberProcess {
                 nextOfPeers[peer] = index >= snapshotIndex ? index + 1 : nil
             } else if let next = nextOfPeers[peer], next >= core.firstAvailableIndex {
                 world.recorder.check(
-                    min(needed?.from ?? .max, snapshotIndex + 1) <= next,
+                    min(needed.from, snapshotIndex + 1) <= next,
                     "m\(machine.number) may purge entry \(next), which m\(other.number) will need")
             }
         }

@@ -31,7 +31,8 @@ final class Recorder {
         case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers, readCompactedHistory
         case waitedForCompaction, prefetched, waitedForSnapshot
         case readMoved, readCopied, readTimedOut, readEndedNearQuota
-        case joined, responseWaited, readAgain, endedWithoutLeader, addedInHaste, streamResumed, repeatSkipped
+        case joined, responseWaited, readAgain, endedWithoutLeader, addedInHaste, streamResumed, repeatSkipped,
+            surveyedWAL
     }
 
     /// One happening; the numbers mean what the kind says.

@@ -30,7 +30,7 @@ extension MemberCore {
         var owedEntries: UInt64 = 0
         /// etcd's default.
         package static let usualCatchUpEntries: UInt64 = 5_000
-        var snapshotBytes = MemberCore.snapshotBytes
+        package var snapshotBytes = MemberCore.snapshotBytes
         var inlineReads = InlineReads()
 
         package init(

@@ -58,6 +58,9 @@ package struct OpenedMember {
         core.start = (
             directory.restored.hardState.commit, directory.restored.members.voters == [directory.restored.memberID]
         )
+        if let survey = directory.surveyLog(for: core, configuration, on: surroundings.disk) {
+            core.archiveEntries(of: survey)
+        }
         core.learners.listed = Set(directory.restored.firstPeers.map(\.id))
         // Raft has the entries now, and frees them when it can.
         directory.restored.entries = []
@@ -108,6 +111,16 @@ package struct MemberSurroundings {
 }
 
 extension DataDirectory {
+    /// What etcd, with its rarer snapshots, may have in memory after a start. If that cannot be read, a follower gets a snapshot.
+    fileprivate func surveyLog(for core: MemberCore, _ configuration: MemberConfiguration, on disk: any Disk)
+        -> LogSurvey?
+    {
+        let first = hardState.commit - min(hardState.commit, configuration.formerSnapshotCount)
+        guard core.archive != nil, !core.isOnlyMember, first < snapshot.metadata.index else { return nil }
+        let end = WALSnapshot(index: snapshot.metadata.index, term: snapshot.metadata.term)
+        return try? LogSurvey(from: first, to: end, in: paths.wal, on: disk)
+    }
+
     /// The core of the member that continues from this directory.
     fileprivate func makeCore(
         _ configuration: MemberConfiguration, _ surroundings: MemberSurroundings

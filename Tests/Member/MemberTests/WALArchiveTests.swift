@@ -8,7 +8,7 @@ import Testing
     @Test(arguments: [UInt64(5), 49, 50, 80])
     func onlyEntriesThatWereToBeKeptCountAsAFailure(next: UInt64) throws {
         let archive = WALArchive(window: 1 << 20)
-        archive.add((UInt64(2)...100).map { Entry(term: 1, index: $0) }, previousTerm: 1)
+        archive.add(repeatElement(1, count: 99), after: (1, 1))
         archive.notePurge(before: 50)
         // A member that leads by now wants older ones, too late.
         archive.notePurge(before: 5)

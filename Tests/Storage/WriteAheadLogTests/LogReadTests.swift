@@ -33,4 +33,42 @@ import Testing
         #expect(found == expected)
         #expect(throws: WALError.self) { try LogRead(1...1, term: 9, upTo: 1, from: nil).run(in: "wal", on: disk) }
     }
+
+    /// Leaders replace entries and send snapshots, and forced clusters replace entries within a term.
+    @Test(arguments: 1...60 as ClosedRange<UInt64>)
+    func whatASurveyOffersIsReadBackAsTheLogHasIt(seed: UInt64) throws {
+        var random = SplitMix64(seed: seed)
+        let disk = MemoryDisk()
+        var options = WriteAheadLog.Options()
+        options.segmentSize = 1_000
+        let log = try WriteAheadLog.create(disk: disk, directory: "wal", metadata: [], options: options)
+        var (expected, term, usableFrom) = ([Entry](), UInt64(1), UInt64.random(in: 1...20, using: &random))
+        let wanted = usableFrom
+        var committed = 0
+        for round in UInt8(0)..<6 {
+            let (former, event) = (expected.count, Int.random(in: 0..<8, using: &random))
+            expected.removeLast(Int.random(in: 0...expected.count - committed, using: &random))
+            if event == 0, expected.count < former { usableFrom = max(usableFrom, UInt64(former)) } else { term += 1 }
+            if event == 1 {
+                for _ in 0..<3 { expected.append(Entry(term: term, index: UInt64(expected.count + 1), data: [])) }
+                try log.saveSnapshot(WALSnapshot(index: UInt64(expected.count), term: term, confState: ConfState()))
+                (committed, usableFrom) = (expected.count, max(usableFrom, UInt64(expected.count)))
+            }
+            for _ in 0..<Int.random(in: 1...30, using: &random) {
+                let data = [UInt8](repeating: round, count: Int.random(in: 1...100, using: &random))
+                expected.append(Entry(term: term, index: UInt64(expected.count + 1), data: data))
+                try log.save(expected.suffix(1))
+            }
+        }
+        let end = WALSnapshot(index: UInt64(expected.count), term: term, confState: ConfState())
+        try log.saveSnapshot(end)
+        let survey = try LogSurvey(from: wanted, to: end, in: "wal", on: disk)
+        #expect(survey.firstIndex <= usableFrom)
+        let offered = expected.dropFirst(Int(survey.firstIndex) - 1)
+        #expect(survey.entries.map(\.term) == offered.map(\.term))
+        for entry in offered.dropFirst() {
+            let read = LogRead(entry.index...entry.index, term: entry.term, upTo: 1, from: nil)
+            #expect(try read.run(in: "wal", on: disk).entries == [entry])
+        }
+    }
 }

@@ -1,5 +1,6 @@
 import EtcdRaft
 import EtcdRaftMessages
+import EtcdWriteAheadLog
 
 /// How a follower that lags gets entries from the leader's WAL, within the ``BacklogLimit``.
 extension MemberCore {
@@ -18,7 +19,18 @@ extension MemberCore {
         guard let archive, let term = try? log.term(of: log.firstIndex - 1),
             let entries = try? log.entries(log.firstIndex..<index + 1, maximumSize: .max)
         else { return }
-        archive.add(entries, previousTerm: term)
+        archive.add(entries.lazy.map(\.term), after: (log.firstIndex - 1, term))
+        limitArchive()
+    }
+
+    /// The member starts from a snapshot, and the WAL has these entries before it.
+    func archiveEntries(of survey: LogSurvey) {
+        guard let archive, let first = survey.entries.first else { return }
+        let entries = survey.entries.dropFirst()
+        archive.add(entries.lazy.map(\.term), after: (survey.firstIndex, first.term))
+        for (index, entry) in zip((survey.firstIndex + 1)..., entries) {
+            backlogLimit.applied(index, bytes: entry.bytes, isCompacting: true)
+        }
         limitArchive()
     }
 
@@ -46,24 +58,21 @@ extension MemberCore {
     /// The order to remove old files now.
     func planPurge() -> BackendWork.Order {
         archive?.note(away: absentMembers, committed: committedIndex)
-        let needed = neededLog
-        archive?.notePurge(before: min(needed?.from ?? .max, savedSnapshotIndex + 1))
+        let first = firstNeededIndex
+        archive?.notePurge(before: min(first, savedSnapshotIndex + 1))
+        // Room for a defragmentation, and for what is written until the next segment begins and is committed.
+        let needed = BackendWork.NeededLog(from: first, reserve: comingFileSize + 2 * settings.snapshotBytes)
         return .purge(snapshotIndex: savedSnapshotIndex, needed: needed)
     }
 
-    /// What a purge leaves for followers.
-    private var neededLog: BackendWork.NeededLog? {
-        guard let archive else { return nil }
+    /// From where a purge leaves the log for followers.
+    private var firstNeededIndex: UInt64 {
+        guard let archive else { return .max }
         // A member that this leader has not reached yet is probed from where the log ended at the election.
         let places = raft.status.progress.values.map { $0.state == .replicate ? $0.match : $0.next - 1 }
         let ofAbsent = archive.placeOfAbsentMembers(firstAvailable: firstAvailableIndex)
-        guard
-            let oldest = (places + [transfers.neededFrom, ofAbsent ?? .max]).filter({ $0 >= firstAvailableIndex - 1 })
-                .min(),
-            oldest < .max
-        else { return nil }
-        // Room for a defragmentation, and for what a busy member writes until the next purge.
-        return BackendWork.NeededLog(from: oldest + 1, reserve: applier.backend.fileSize + 8 * settings.snapshotBytes)
+        let oldest = (places + [transfers.neededFrom, ofAbsent ?? .max]).filter { $0 >= firstAvailableIndex - 1 }.min()
+        return oldest.flatMap { $0 < .max ? $0 + 1 : nil } ?? .max
     }
 
     /// Members of etcd do not tell what they have applied, so their logs count. So does the log of one that the quorum may need.

@@ -3,7 +3,7 @@ import EtcdRaft
 import EtcdRaftMessages
 import EtcdWriteAheadLog
 
-/// The entries that this run has dropped from memory and the WAL still has, and their way to followers that lag. It belongs to Raft's
+/// The entries that are no longer in memory and that the WAL still has, and their way to followers that lag. It belongs to Raft's
 /// side of the member: it knows their terms, and asks its owner for each read.
 final class WALArchive: LogArchive {
     /// Entries of one term that were dropped together.
@@ -43,15 +43,12 @@ final class WALArchive: LogArchive {
     /// The oldest entry; nil if there is none.
     var firstIndex: UInt64? { spans.count > 1 ? spans[0].last + 1 : nil }
 
-    /// `entries` are dropped from memory. The one before them has `previousTerm`.
-    func add(_ entries: [Entry], previousTerm: UInt64) {
-        guard let first = entries.first else { return }
-        if spans.last?.last != first.index - 1 { spans = [Span(last: first.index - 1, term: previousTerm)] }
-        for entry in entries {
-            if entry.index == first.index || spans.last?.term != entry.term {
-                spans.append(Span(last: 0, term: entry.term))
-            }
-            spans[spans.count - 1].last = entry.index
+    /// Adds the entries after `previous`, which have these `terms`.
+    func add(_ terms: some Sequence<UInt64>, after previous: (index: UInt64, term: UInt64)) {
+        if spans.last?.last != previous.index { spans = [Span(last: previous.index, term: previous.term)] }
+        for (index, term) in zip((previous.index + 1)..., terms) {
+            if index == previous.index + 1 || spans.last?.term != term { spans.append(Span(last: 0, term: term)) }
+            spans[spans.count - 1].last = index
         }
         // A new member gets a snapshot: the store need not be what the log makes.
         forget(through: 1)

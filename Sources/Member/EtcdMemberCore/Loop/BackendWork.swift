@@ -31,7 +31,7 @@ package final class BackendWork {
         case defragment(Defragmentation)
         case saveAutopilot(AutopilotRecord)
         /// Removes old files. The snapshot at this index is the newest that is both recorded in the log and in use.
-        case purge(snapshotIndex: UInt64, needed: NeededLog?)
+        case purge(snapshotIndex: UInt64, needed: NeededLog)
         case saveHistory(HistoryRecord)
         /// Looks whether an operator has decided a dispute.
         case readDecision
@@ -82,6 +82,8 @@ package final class BackendWork {
 
     private let disk: any Disk
     private let walDirectory: String
+    /// That of the last purge.
+    private var reserve = 2 * MemberCore.snapshotBytes
     private let snapshots: SnapshotDirectory
     private let kept: Kept
     /// The newest record, if the disk has refused it. Each commit tries again.
@@ -158,25 +160,26 @@ package final class BackendWork {
             do { try file.write(record) } catch { reached(.postponed(.autopilot, error)) }
         case .prepareSegment(let log):
             // A backlog can fill a small disk long before the next purge.
-            if freeBytes < GradualRemoval.scarceBytes { purgeSegments(keeping: nil, reached) }
+            if freeBytes < reserve { purgeSegments(keepingFrom: .max, reached) }
             // The segment is then created on demand, and there may be space by that time.
             do { try log.prepareNextSegment() } catch { reached(.postponed(.segment, error)) }
         case .defragment(let work): defragmentation = work
         case .saveHistory(let record): save(record, reached)
         case .readDecision: if let decision = history.decision.read() { tell(.decided(decision)) }
         case .purge(let index, let needed):
-            purgeSegments(keeping: needed, reached)
+            reserve = needed.reserve
+            purgeSegments(keepingFrom: needed.from, reached)
             if kept.snapshots > 0 { removing(reached) { try snapshots.purge(keeping: kept.snapshots, below: index) } }
         }
     }
 
     private var freeBytes: Int { (try? disk.freeBytes(walDirectory)) ?? 0 }
 
-    private func purgeSegments(keeping needed: NeededLog?, _ reached: (Stage) -> Void) {
+    private func purgeSegments(keepingFrom index: UInt64, _ reached: (Stage) -> Void) {
         guard kept.segments > 0 else { return }
         var segments = kept.segments
-        if let needed, freeBytes >= needed.reserve {
-            segments = max(segments, WriteAheadLog.segmentCount(from: needed.from, disk: disk, directory: walDirectory))
+        if freeBytes >= reserve {
+            segments = max(segments, WriteAheadLog.segmentCount(from: index, disk: disk, directory: walDirectory))
         }
         removing(reached) { try WriteAheadLog.purge(disk: disk, directory: walDirectory, keeping: segments) }
         // Where space is scarce, this makes the disk reclaim it at once.
