@@ -172,7 +172,6 @@ final class SimulatedNetwork {
         for _ in 0..<copies {
             simulator.after(2 * random.delay(around: condition.latency)) { [self] in
                 if isLost || conditions[link].isBlocked { return lose(message, from, to) }
-                if message.type == .propose, !streams[link].isConnected { streams[link].unconfirmed.dropAll() }
                 hand(message, from, to)
             }
         }
@@ -211,6 +210,8 @@ final class SimulatedNetwork {
         streams[link].epoch += 1
         streams[link].held = []
         streams[link].isConnected = false
+        // It was reset, and not only silent.
+        if random.one(in: 3) { streams[link].unconfirmed.dropAll() }
         let epoch = streams[link].epoch
         simulator.after(random.within(Self.reconnection)) { [self] in
             if streams[link].epoch == epoch { connect(from, to) }

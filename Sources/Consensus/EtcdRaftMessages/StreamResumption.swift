@@ -60,7 +60,7 @@ package struct UnconfirmedMessages {
     /// Drops what no client waits for any more.
     package mutating func expire(now: Int64) { drop { $0.kept[$0.first].expiry <= now } }
 
-    /// Later proposals have reached the reader in another way, and these must not follow them.
+    /// The connection was reset.
     package mutating func dropAll() { drop { _ in true } }
 
     private mutating func drop(while condition: (borrowing Self) -> Bool) {

@@ -132,12 +132,6 @@ final class Peer {
         messages.unconfirmed.confirm(position)
     }
 
-    /// The peer has accepted a posted proposal.
-    func postedProposal() {
-        // On an open stream, what is unconfirmed came after the post.
-        if !messages.isOpen { messages.unconfirmed.dropAll() }
-    }
-
     // MARK: Liveness
 
     func activate() {

@@ -86,7 +86,6 @@ final class Pipeline {
             do throws(TransportError) {
                 try PostAnswer.check(result)
                 peer?.activate()
-                if message.type == .propose { peer?.postedProposal() }
                 peer?.sent(body.readableBytes)
             } catch {
                 picker.unreachable(url)

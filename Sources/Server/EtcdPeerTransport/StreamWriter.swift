@@ -212,7 +212,10 @@ final class StreamWriter: @unchecked Sendable {
 
     /// The peer, or the network, has ended `connection`.
     func detached(_ old: PeerServerConnection) {
-        if old === connection { broken(TransportError.closed) }
+        guard old === connection else { return }
+        // Only what TCP might still deliver is repeated. Clients are told of this loss, and their next writes must stay the last.
+        unconfirmed.dropAll()
+        broken(TransportError.closed)
     }
 
     private func broken(_ reason: TransportError) {

@@ -42,6 +42,10 @@ import Testing
             return "http://127.0.0.1:\(try #require(listener.localAddress?.port))"
         }
 
+        func reset() {
+            for (near, far) in pairs.withLock({ $0 }) { for channel in [near, far] { channel.close(promise: nil) } }
+        }
+
         func swallow() {
             let channels = pairs.withLock { $0 }.flatMap { [ObjectIdentifier($0), ObjectIdentifier($1)] }
             swallowed.withLock { $0.formUnion(channels) }
@@ -77,6 +81,28 @@ import Testing
         let received = two.log.now.received
         #expect(received.filter { $0.type == .propose }.flatMap(\.entries).map(\.data[0]) == Array(0..<60))
         #expect(received.filter { $0.type == .append }.map(\.index) == Array(0..<60))
+        try await two.stop()
+        try await one.stop()
+    }
+
+    /// Its clients are told at once, and may write something else.
+    @Test func whatAResetHasLostDoesNotComeLater() async throws {
+        let (one, two) = (try await Node(1, electionMilliseconds: 60_000), try await Node(2))
+        let relay = Relay()
+        one.transport.setPeer(2, urls: [two.url])
+        two.transport.setPeer(1, urls: [try await relay.listen(before: one)])
+        try await one.connected(to: two)
+        try await two.connected(to: one)
+        relay.swallow()
+        let sent = try await waitForStatus(one, of: 2, "the peer is known") { _ in true }.sentBytes
+        one.transport.send([proposal(1, bytes: 10_000)])
+        try await waitForStatus(one, of: 2, "it is written") { $0.sentBytes >= sent + 10_000 }
+        relay.reset()
+        try await one.log.wait("the stream is opened anew") { $0.connected.count > 1 }
+        try await one.connected(to: two)
+        one.transport.send([proposal(2, bytes: 1)])
+        let log = try await two.log.wait("the next one arrives") { $0.received.last == proposal(2, bytes: 1) }
+        #expect(log.received.count == 1)
         try await two.stop()
         try await one.stop()
     }
