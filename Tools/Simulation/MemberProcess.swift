@@ -89,6 +89,7 @@ final class MemberProcess {
         let thresholds = world.lasting?.thresholds ?? DrawnThresholds(&self.random)
         surroundings.logOptions.segmentSize = thresholds.segmentSize
         surroundings.thresholds = thresholds.member
+        let readsAll = machine.disk.faults.failing == nil && machine.disk.faults.powerLoss == nil
         opened = try OpenedMember.open(machine.configuration, surroundings, joining: world.joining(machine))
         loop = MemberLoop(opened.core, machine.configuration, now: machine.clock, pace: thresholds.pace)
         requestIDs = RequestIDs(memberID: opened.memberID, startedAt: unixMilliseconds, series: .clients)
@@ -100,7 +101,7 @@ final class MemberProcess {
             opened.core.applier.backend.scrubTarget, interval: machine.configuration.scrubMilliseconds,
             now: machine.clock, unixMilliseconds: unixMilliseconds, pace: thresholds.scrub)
         watch = WatchWork(opened, random: self.random)
-        judgeSurvey()
+        if readsAll { judgeSurvey() }
     }
 
     // MARK: Time

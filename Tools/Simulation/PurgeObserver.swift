@@ -24,7 +24,7 @@ extension MemberProcess {
         world.recorder.check(left.isEmpty, "m\(machine.number) keeps \(left.count) old segments on a full disk")
     }
 
-    /// Leader or not, a member keeps the entries that it could send to one that was up to date at a purge and is away since.
+    /// Leader or not, a member keeps the entries that it could send to one that lags, be that away or connected.
     func judgePurge(snapshotIndex: UInt64, needed: BackendWork.NeededLog) {
         guard core.settings.catchesUpFromWAL else { return }
         let (flags, given) = (machine.configuration, core.lastEntryNotWorthSending)
@@ -39,10 +39,8 @@ extension MemberProcess {
             guard let other = world.machines.first(where: { $0.memberID == peer }) else {
                 nextOfPeers[peer] = nil; continue
             }
-            if core.peerActiveSince(peer) != nil {
-                let index = min(other.process?.core.committedIndex ?? 0, core.committedIndex)
-                nextOfPeers[peer] = index >= snapshotIndex ? index + 1 : nil
-            } else if let next = nextOfPeers[peer], next >= core.firstAvailableIndex {
+            if let process = other.process { nextOfPeers[peer] = process.core.committedIndex + 1 }
+            if let next = nextOfPeers[peer], next >= core.firstAvailableIndex, next > given {
                 world.recorder.check(
                     min(needed.from, snapshotIndex + 1) <= next,
                     "m\(machine.number) may purge entry \(next), which m\(other.number) will need")

@@ -28,6 +28,11 @@ struct LogDirectory {
         return try consecutive(Array(all[first...]))
     }
 
+    /// The same, or all that a purge has left of them.
+    func segmentsLeft(from index: UInt64) throws(WALError) -> [SegmentName] {
+        try segments(from: max(index, segments().map(\.firstIndex).min() ?? 0))
+    }
+
     /// Runs `read` with the segments from `start` on, and with all of them if those have no record of it. A member that ended
     /// between the record of a leader's snapshot and its hard state may get the same entries one by one, in later segments.
     func reading<Result>(

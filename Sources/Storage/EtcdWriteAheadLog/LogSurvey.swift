@@ -15,8 +15,7 @@ package struct LogSurvey: Sendable {
     package init(from index: UInt64, to snapshot: WALSnapshot, in path: String, on disk: any Disk) throws(WALError) {
         lowest = index
         let directory = LogDirectory(disk: disk, path: path)
-        let oldest = try directory.segments().map(\.firstIndex).min() ?? 0
-        let reader = try directory.reader(directory.segments(from: max(index, oldest)))
+        let reader = try directory.reader(directory.segmentsLeft(from: index))
         while let record = try reader.next() {
             if record.type == .entry {
                 let entry = try record.decoded(from: reader.path) { bytes throws(WireError) in

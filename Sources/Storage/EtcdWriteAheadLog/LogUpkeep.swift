@@ -67,9 +67,9 @@ extension WriteAheadLog {
         segments.removeFirst(released)
     }
 
-    /// How many segments, from the newest back, have the entries from `index` on; 0 if those are gone.
+    /// How many segments, from the newest back, have what is left of the entries from `index` on.
     package static func segmentCount(from index: UInt64, disk: any Disk, directory path: String) -> Int {
-        (try? LogDirectory(disk: disk, path: path).segments(from: index).count) ?? 0
+        (try? LogDirectory(disk: disk, path: path).segmentsLeft(from: index).count) ?? 0
     }
 
     /// Removes the oldest segments while there are more than `kept`, up to the first that is locked, and returns their

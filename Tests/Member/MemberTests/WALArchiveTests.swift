@@ -20,14 +20,4 @@ import Testing
         #expect(archive.term(of: next - 1) == nil)
         #expect(archive.hasFailed == (next >= 50))
     }
-
-    @Test func theLogStaysForAnAbsentMemberUntilItReturnsOrNeedsASnapshot() {
-        let archive = WALArchive(window: 1 << 20)
-        archive.notePurge(before: 50)
-        archive.note(away: [2], committed: 80)
-        archive.note(away: [2], committed: 200)
-        #expect([10, 60, 81, 82].map(archive.placeOfAbsentMembers) == [49, 59, 80, nil])
-        archive.note(away: [], committed: 300)
-        #expect(archive.placeOfAbsentMembers(firstAvailable: 10) == nil)
-    }
 }

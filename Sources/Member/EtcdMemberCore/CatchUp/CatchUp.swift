@@ -57,7 +57,6 @@ extension MemberCore {
 
     /// The order to remove old files now.
     func planPurge() -> BackendWork.Order {
-        archive?.note(away: absentMembers, committed: committedIndex)
         let first = firstNeededIndex
         archive?.notePurge(before: min(first, savedSnapshotIndex + 1))
         // Room for a defragmentation, and for what is written until the next segment begins and is committed.
@@ -65,14 +64,10 @@ extension MemberCore {
         return .purge(snapshotIndex: savedSnapshotIndex, needed: needed)
     }
 
-    /// From where a purge leaves the log for followers.
+    /// From where a purge leaves the log: all that a follower could be sent. Only the leader knows who lags, and any member may be next.
     private var firstNeededIndex: UInt64 {
-        guard let archive else { return .max }
-        // A member that this leader has not reached yet is probed from where the log ended at the election.
-        let places = raft.status.progress.values.map { $0.state == .replicate ? $0.match : $0.next - 1 }
-        let ofAbsent = archive.placeOfAbsentMembers(firstAvailable: firstAvailableIndex)
-        let oldest = (places + [transfers.neededFrom, ofAbsent ?? .max]).filter { $0 >= firstAvailableIndex - 1 }.min()
-        return oldest.flatMap { $0 < .max ? $0 + 1 : nil } ?? .max
+        guard archive != nil, !isOnlyMember else { return .max }
+        return max(firstAvailableIndex, min(backlogLimit.lastTooOld, transfers.neededFrom) + 1)
     }
 
     /// Members of etcd do not tell what they have applied, so their logs count. So does the log of one that the quorum may need.

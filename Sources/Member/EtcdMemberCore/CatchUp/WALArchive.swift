@@ -32,8 +32,6 @@ final class WALArchive: LogArchive {
     private var reading: Set<UInt64> = []
     /// Every purge was told to leave the entries from here on. Older ones may still be there.
     private var keptFrom: UInt64 = 0
-    /// The members that are away, each with the commit index of the first purge without it.
-    private var absent: [UInt64: UInt64] = [:]
     /// Whether the last read has failed for entries that were to be kept, as on a disk that is short of room.
     private(set) var hasFailed = false
 
@@ -64,16 +62,6 @@ final class WALArchive: LogArchive {
 
     /// A purge may remove the entries before `index`.
     func notePurge(before index: UInt64) { keptFrom = max(keptFrom, index) }
-
-    func note(away members: [UInt64], committed: UInt64) {
-        absent = members.reduce(into: [:]) { $0[$1] = absent[$1] ?? committed }
-    }
-
-    /// The entry after which absent members may need the log; nil once they need a snapshot anyway. Any member may lead when they
-    /// return, and only the leader of the time knew where their logs end. So what the last purge has kept stays.
-    func placeOfAbsentMembers(firstAvailable: UInt64) -> UInt64? {
-        absent.values.contains { $0 + 1 >= firstAvailable } ? max(keptFrom, firstAvailable) - 1 : nil
-    }
 
     private func span(with index: UInt64) -> Span? {
         guard let first = spans.first, index >= first.last else { return nil }
