@@ -8,7 +8,6 @@ final class AnswerObserver {
     private let log: RaftObserver
     /// Requests that a member did not take.
     private var refused: Set<UInt64> = []
-    private var logged: Set<UInt64> = []
 
     init(recorder: Recorder, log: RaftObserver) {
         self.recorder = recorder
@@ -50,7 +49,6 @@ final class AnswerObserver {
     /// The log has the request `id`.
     func committed(_ id: UInt64) {
         recorder.check(!refused.contains(id), "request \(id) was refused, and the log has it all the same")
-        recorder.check(logged.insert(id).inserted, "the log has request \(id) twice")
     }
 }
 

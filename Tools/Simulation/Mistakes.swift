@@ -138,6 +138,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case prunesBeforeSorting
     /// Sends the messages of a streamed range twice.
     case repeatsStreamMessages
+    /// Takes all that a resumed peer stream brings, although the former connection has brought some of it.
+    case takesRepeatedMessages
 
     var needsOperator: Bool {
         [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .followsAnyLeader].contains(self)

@@ -50,6 +50,7 @@ final class SimulatedNetwork {
     private let unreachableMember: Int?
     /// What carries all messages while conditions last.
     var lasting: LastingLinks?
+    var takesRepeatedMessages = false
     /// Takes a message that arrived; returns whether there is anyone to take it.
     var deliver: (_ to: Int, _ message: Message) -> Bool = { _, _ in false }
     /// Told when a message to `to` was lost and the sender knows.
@@ -143,7 +144,7 @@ final class SimulatedNetwork {
         }
         if random.one(in: 2) { streams[link].asked = streams[link].progress.position }
         if messages.isEmpty { simulator.recorder.note(.repeatSkipped, to, UInt64(from)) }
-        for message in messages { hand(message, from, to) }
+        if !messages.isEmpty || takesRepeatedMessages { hand(message, from, to) }
     }
 
     private func hold(_ message: Message, _ from: Int, _ to: Int) {

@@ -71,6 +71,7 @@ final class World {
         answers = AnswerObserver(recorder: recorder, log: observer)
         hashes = HashObserver(recorder: recorder)
         network.lasting = lasting.map(LastingLinks.init)
+        network.takesRepeatedMessages = settings.mistake == .takesRepeatedMessages
         network.deliver = { [unowned self] to, message in deliver(message, to: to) }
         network.unreachable = { [unowned self] from, to in
             machines[from].process?.send(.loop(.unreachable(machines[to].memberID)))
