@@ -106,6 +106,11 @@ public final class RawNode {
     /// Lets a follower forget its leader, so that it votes for another at once.
     public func forgetLeader() { stepLocal(Message(type: .forgetLeader)) }
 
+    /// Ticks until the fixed part of the election timeout is over. The random part stays whole, however much had passed.
+    package func skipToRandomDelay() {
+        for _ in 0..<max(0, replica.settings.electionTicks - replica.electionElapsed) { tick() }
+    }
+
     /// Reports that the last message to `member` was not delivered.
     public func reportUnreachable(_ member: UInt64) { stepLocal(Message(type: .unreachable, from: member)) }
 

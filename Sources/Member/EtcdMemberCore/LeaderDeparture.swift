@@ -19,6 +19,6 @@ extension MemberCore {
     func leaderIsGone(_ peer: UInt64) {
         guard peer == leader, !isLeader else { return }
         raft.forgetLeader()
-        for _ in 0..<settings.electionTicks { raft.tick() }
+        raft.skipToRandomDelay()
     }
 }

@@ -141,6 +141,25 @@ import Testing
         #expect(ticks <= first.core.settings.electionTicks)
     }
 
+    /// Distant members learn of it late. Were that time taken from their random delays, they would campaign together.
+    @Test(arguments: 1...10 as ClosedRange<UInt64>)
+    func theRandomDelayDoesNotDependOnWhenTheEndIsNoticed(seed: UInt64) throws {
+        let delays = try [0, 3, 7].map { noticedAfter in
+            let trio = try Trio(seed: seed)
+            let lost = try trio.elect().core.settings.memberID
+            let follower = try #require(trio.follower)
+            for _ in 0..<noticedAfter { follower.core.tick() }
+            follower.core.leaderIsGone(lost)
+            var ticks = 0
+            while follower.core.raft.status.softState.role == .follower {
+                follower.core.tick()
+                ticks += 1
+            }
+            return ticks
+        }
+        #expect(Set(delays).count == 1)
+    }
+
     /// A leader to which only the way is barred is heard all the same, and keeps its office.
     @Test func aLeaderThatWasHeardAMomentAgoHasNotEnded() throws {
         let trio = try Trio(seed: 22)
