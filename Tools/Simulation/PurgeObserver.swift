@@ -18,7 +18,7 @@ extension MemberProcess {
 
     /// On a disk that is nearly full, a new segment leaves nothing for another purge.
     func judgeEarlyPurge() {
-        guard let free = try? machine.disk.freeBytes(paths.wal), free < 2 * core.settings.snapshotBytes else { return }
+        guard let free = try? machine.disk.freeBytes(paths.wal), free < core.settings.snapshotBytes / 2 else { return }
         let kept = BackendWork.Kept(machine.configuration).segments
         let left = (try? WriteAheadLog.purge(disk: machine.disk, directory: paths.wal, keeping: kept)) ?? []
         world.recorder.check(left.isEmpty, "m\(machine.number) keeps \(left.count) old segments on a full disk")

@@ -145,7 +145,8 @@ package struct DataDirectory {
         if isNew && backend.consistentIndex > 0 {
             throw StartError(
                 "the database \(paths.database) has applied entries up to index \(backend.consistentIndex), but there is no"
-                    + " write-ahead log in \(paths.wal): check --wal-dir")
+                    + " write-ahead log in \(paths.wal): check --wal-dir, or move the data directory aside to join as a new member"
+            )
         }
         let snapshots = SnapshotDirectory(disk: disk, path: paths.snapshots)
         // The lock on the database keeps other processes out, so nothing will finish the unfinished files here. They

@@ -67,9 +67,20 @@ extension WriteAheadLog {
         segments.removeFirst(released)
     }
 
-    /// How many segments, from the newest back, have what is left of the entries from `index` on.
-    package static func segmentCount(from index: UInt64, disk: any Disk, directory path: String) -> Int {
-        (try? LogDirectory(disk: disk, path: path).segmentsLeft(from: index).count) ?? 0
+    /// How many segments, from the newest back, have what is left of the entries from `index` on. It is fewer if those that a purge
+    /// then removes have less than `bytes`.
+    package static func segmentCount(from index: UInt64, freeing bytes: Int, disk: any Disk, directory path: String)
+        -> Int
+    {
+        let directory = LogDirectory(disk: disk, path: path)
+        guard var left = try? directory.segments()[...], let needed = try? directory.segmentsLeft(from: index) else {
+            return 0
+        }
+        var lacking = bytes
+        while lacking > 0, let oldest = left.popFirst() {
+            lacking -= (try? directory.open(oldest, locking: false).size()) ?? 0
+        }
+        return min(needed.count, left.count)
     }
 
     /// Removes the oldest segments while there are more than `kept`, up to the first that is locked, and returns their

@@ -34,6 +34,22 @@ import Testing
         #expect(throws: WALError.self) { try LogRead(1...1, term: 9, upTo: 1, from: nil).run(in: "wal", on: disk) }
     }
 
+    @Test func aShortageCostsOnlyTheOldestSegments() throws {
+        let disk = MemoryDisk()
+        var options = WriteAheadLog.Options()
+        options.segmentSize = 1_000
+        let log = try WriteAheadLog.create(disk: disk, directory: "wal", metadata: [], options: options)
+        for index in UInt64(1)...9 {
+            try log.save([Entry(term: 1, index: index, data: Array(repeating: 1, count: 1_000))])
+        }
+        func count(from index: UInt64, freeing bytes: Int) -> Int {
+            WriteAheadLog.segmentCount(from: index, freeing: bytes, disk: disk, directory: "wal")
+        }
+        let all = count(from: 1, freeing: 0)
+        #expect([1, 1_500, 1 << 20].map { count(from: 1, freeing: $0) } == [all - 1, all - 2, 0])
+        #expect(count(from: 5, freeing: 1_500) == all - 4)
+    }
+
     /// Leaders replace entries and send snapshots, and forced clusters replace entries within a term.
     @Test(arguments: 1...60 as ClosedRange<UInt64>)
     func whatASurveyOffersIsReadBackAsTheLogHasIt(seed: UInt64) throws {

@@ -59,8 +59,8 @@ extension MemberCore {
     func planPurge() -> BackendWork.Order {
         let first = firstNeededIndex
         archive?.notePurge(before: min(first, savedSnapshotIndex + 1))
-        // Room for a defragmentation, and for what is written until the next segment begins and is committed.
-        let needed = BackendWork.NeededLog(from: first, reserve: comingFileSize + 2 * settings.snapshotBytes)
+        let needed = BackendWork.NeededLog(
+            from: first, growth: 2 * settings.snapshotBytes, databaseSize: comingFileSize)
         return .purge(snapshotIndex: savedSnapshotIndex, needed: needed)
     }
 

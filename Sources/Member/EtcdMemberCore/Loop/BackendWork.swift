@@ -58,10 +58,13 @@ package final class BackendWork {
         case history
     }
 
-    /// The entries that a follower lacks. Their segments stay while the disk has `reserve` bytes free.
+    /// The entries that a follower may lack. Their segments stay while the disk has room for the rest.
     package struct NeededLog: Sendable {
         package var from: UInt64
-        var reserve: Int
+        /// What is written until the next segment begins and is committed.
+        var growth: Int
+        /// What a defragmentation takes, if `db` is on that disk.
+        var databaseSize: Int
     }
 
     /// How many old files stay; 0 keeps all.
@@ -83,7 +86,7 @@ package final class BackendWork {
     private let disk: any Disk
     private let walDirectory: String
     /// That of the last purge.
-    private var reserve = 2 * MemberCore.snapshotBytes
+    private var needed = NeededLog(from: 0, growth: 2 * MemberCore.snapshotBytes, databaseSize: 0)
     private let snapshots: SnapshotDirectory
     private let kept: Kept
     /// The newest record, if the disk has refused it. Each commit tries again.
@@ -160,27 +163,30 @@ package final class BackendWork {
             do { try file.write(record) } catch { reached(.postponed(.autopilot, error)) }
         case .prepareSegment(let log):
             // A backlog can fill a small disk long before the next purge.
-            if freeBytes < reserve { purgeSegments(keepingFrom: .max, reached) }
+            if lackingBytes > 0 { purgeSegments(reached) }
             // The segment is then created on demand, and there may be space by that time.
             do { try log.prepareNextSegment() } catch { reached(.postponed(.segment, error)) }
         case .defragment(let work): defragmentation = work
         case .saveHistory(let record): save(record, reached)
         case .readDecision: if let decision = history.decision.read() { tell(.decided(decision)) }
         case .purge(let index, let needed):
-            reserve = needed.reserve
-            purgeSegments(keepingFrom: needed.from, reached)
+            self.needed = needed
+            purgeSegments(reached)
             if kept.snapshots > 0 { removing(reached) { try snapshots.purge(keeping: kept.snapshots, below: index) } }
         }
     }
 
     private var freeBytes: Int { (try? disk.freeBytes(walDirectory)) ?? 0 }
 
-    private func purgeSegments(keepingFrom index: UInt64, _ reached: (Stage) -> Void) {
+    private var lackingBytes: Int {
+        needed.growth + (disk.areApart(walDirectory, snapshots.path) ? 0 : needed.databaseSize) - freeBytes
+    }
+
+    private func purgeSegments(_ reached: (Stage) -> Void) {
         guard kept.segments > 0 else { return }
-        var segments = kept.segments
-        if freeBytes >= reserve {
-            segments = max(segments, WriteAheadLog.segmentCount(from: index, disk: disk, directory: walDirectory))
-        }
+        let segments = max(
+            kept.segments,
+            WriteAheadLog.segmentCount(from: needed.from, freeing: lackingBytes, disk: disk, directory: walDirectory))
         removing(reached) { try WriteAheadLog.purge(disk: disk, directory: walDirectory, keeping: segments) }
         // Where space is scarce, this makes the disk reclaim it at once.
         _ = freeBytes
