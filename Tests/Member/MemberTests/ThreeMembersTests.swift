@@ -144,14 +144,14 @@ import Testing
     /// Distant members learn of it late. Were that time taken from their random delays, they would campaign together.
     @Test(arguments: 1...10 as ClosedRange<UInt64>)
     func theRandomDelayDoesNotDependOnWhenTheEndIsNoticed(seed: UInt64) throws {
-        let delays = try [0, 3, 7].map { noticedAfter in
+        let delays = try [0, 3, 7].map { (noticedAfter: Int) -> Int in
             let trio = try Trio(seed: seed)
             let lost = try trio.elect().core.settings.memberID
             let follower = try #require(trio.follower)
             for _ in 0..<noticedAfter { follower.core.tick() }
             follower.core.leaderIsGone(lost)
             var ticks = 0
-            while follower.core.raft.status.softState.role == .follower {
+            while follower.core.raft.basicStatus.softState.role == .follower {
                 follower.core.tick()
                 ticks += 1
             }
