@@ -30,14 +30,6 @@ public protocol Disk: Sendable {
 
     /// How many bytes may still be written to files in the directory `path`; `Int.max` where that is not known.
     func freeBytes(_ path: String) throws(DiskError) -> Int
-
-    /// Whether the directories are known to be on different file systems.
-    func areApart(_ path: String, _ other: String) -> Bool
-}
-
-extension Disk {
-    /// Nothing is known.
-    public func areApart(_ path: String, _ other: String) -> Bool { false }
 }
 
 /// How a file is opened.

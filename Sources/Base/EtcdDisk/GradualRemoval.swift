@@ -89,8 +89,6 @@ public final class GradualRemoval: Disk {
         return freedAll ? try disk.freeBytes(path) : free
     }
 
-    public func areApart(_ path: String, _ other: String) -> Bool { disk.areApart(path, other) }
-
     public func open(_ path: String, _ access: FileAccess) throws(DiskError) -> any DiskFile {
         try disk.open(path, access)
     }

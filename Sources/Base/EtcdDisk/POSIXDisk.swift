@@ -87,11 +87,6 @@ public struct POSIXDisk: Disk {
             by: UInt64(information.f_frsize))
         return overflow ? .max : Int(clamping: bytes)
     }
-
-    public func areApart(_ path: String, _ other: String) -> Bool {
-        var (first, second) = (stat(), stat())
-        return stat(path, &first) == 0 && stat(other, &second) == 0 && first.st_dev != second.st_dev
-    }
 }
 
 /// An open file of the machine's file system.

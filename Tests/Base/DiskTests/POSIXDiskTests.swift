@@ -21,12 +21,6 @@ import Testing
         #expect(try file.size() == 100)
     }
 
-    @Test func onlyDirectoriesOnDifferentFileSystemsAreApart() throws {
-        try disk.createDirectory("\(scratch.path)/a")
-        let others = ["\(scratch.path)/a", "\(scratch.path)/missing", "/proc"]
-        #expect(others.map { disk.areApart(scratch.path, $0) } == [false, false, true])
-    }
-
     @Test func aMappingShowsLaterWritesAndOutlivesItsFile() throws {
         let file = try disk.open("\(scratch.path)/a", .create)
         try file.truncate(to: 4096)

@@ -179,7 +179,10 @@ package final class BackendWork {
     private var freeBytes: Int { (try? disk.freeBytes(walDirectory)) ?? 0 }
 
     private var lackingBytes: Int {
-        needed.growth + (disk.areApart(walDirectory, snapshots.path) ? 0 : needed.databaseSize) - freeBytes
+        let free = freeBytes
+        // Subvolumes and overlays share their space although they are devices of their own.
+        let isShared = abs(((try? disk.freeBytes(snapshots.path)) ?? free) - free) < needed.growth / 4
+        return needed.growth + (isShared ? needed.databaseSize : 0) - free
     }
 
     private func purgeSegments(_ reached: (Stage) -> Void) {
