@@ -3,6 +3,7 @@
 import time
 import urllib.request
 from contextlib import closing
+from pathlib import Path
 
 import grpc
 import pytest
@@ -137,3 +138,17 @@ def test_a_write_whose_leader_dies_says_so_or_succeeds(cluster_with):
     leader.kill()
     cluster.leader().put("a", "2")
     assert follower.get("a") == "2"
+
+
+def test_every_connection_between_members_has_a_tcp_keepalive_of_seconds(cluster_with):
+    """Otherwise one that waits for a response, as to a snapshot, would outlast a restart of the peer's machine by hours."""
+    ports = tuple(f":{member.peer_port:04X}" for member in cluster_with(OURS, OURS, OURS).members)
+
+    def timers(end):
+        """Of the established connections with nothing in flight, in hundredths of a second."""
+        rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+        return [int(row[5][3:], 16) for row in rows if row[end].endswith(ports) and row[3] == "01" and row[5].startswith("02:")]
+
+    for end in (1, 2):
+        wait_until(lambda end=end: len(timers(end)) >= 6, "idle connections")
+        assert max(timers(end)) <= 3_000

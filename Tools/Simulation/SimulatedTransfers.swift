@@ -120,6 +120,8 @@ final class SimulatedTransfers {
 
     private func send(_ transfer: Transfer, from offset: Int) {
         if offset > 0 { world.recorder.note(.transferResumed, transfer.target.number, UInt64(offset)) }
+        world.recorder.check(
+            transfer.outgoing.needsDatabase || offset == transfer.description.size, "a released database is to be sent")
         let (id, compression) = (transfer.description.id, random.one(in: 4) ? nil : Self.zstd)
         var encoder = ChunkEncoder(transfer: id, compression: compression, limits: limits)
         var body: [UInt8] = []
@@ -175,6 +177,7 @@ final class SimulatedTransfers {
             target.process?.send(.loop(.messages([transfer.message])))
             target.repair?.take(transfer.message)
         }
+        transfer.outgoing.awaitVerdict(quietFor: random.within(0...2 * limits.holdTimeout))
         if breaks() { broke(transfer) } else { report(transfer, succeeded: true) }
     }
 

@@ -27,6 +27,8 @@ package struct OutgoingTransfer {
     /// The most that the receiver had, and since when that is known; nil before chunks are sent.
     private var progress: (bytes: Int, at: Int64)?
     private var brokenAt: Int64 = 0
+    /// Once this is false, the owner releases it, and is asked to send none of its bytes.
+    package private(set) var needsDatabase = true
 
     package init(size: Int, limits: TransferLimits) {
         self.size = size
@@ -43,7 +45,7 @@ package struct OutgoingTransfer {
         switch answer {
         case .unanswered: return now - brokenAt < limits.resumeTimeout ? .ask(after: limits.retryPause) : .giveUp
         case .refused: return now - brokenAt < limits.refusalTimeout ? .ask(after: limits.retryPause) : .giveUp
-        case .has(let bytes) where bytes > 0 && bytes <= size:
+        case .has(let bytes) where bytes == size || needsDatabase && bytes > 0 && bytes < size:
             if bytes > progress.bytes {
                 self.progress = (bytes, now)
             } else if now - progress.at >= limits.resumeTimeout {
@@ -54,6 +56,9 @@ package struct OutgoingTransfer {
         case .has, .unsupported: return .giveUp
         }
     }
+
+    /// All is sent, and the connection has carried nothing for so long.
+    package mutating func awaitVerdict(quietFor time: Int64) { if time >= limits.holdTimeout { needsDatabase = false } }
 
     /// The connection has ended without the receiver's verdict.
     package mutating func connectionBroke(now: Int64) -> Step {

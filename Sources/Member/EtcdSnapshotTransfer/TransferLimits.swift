@@ -15,6 +15,9 @@ package struct TransferLimits: Sendable {
     /// The same while the receiver's addresses refuse connections. Its process has ended, and the partial file is of no more use,
     /// unless it is only a proxy that restarts.
     package var refusalTimeout: Int64 = 5_000
+    /// How long the sender pins its pages when all is sent and the connection is quiet. A proxy may still lose the last chunks, but the
+    /// receiver's check may take minutes, in which the sender's file would grow.
+    package var holdTimeout: Int64 = 5_000
     /// How long the receiver keeps a partial file after its last chunk: longer than a sender takes to notice a dead connection
     /// (30 s) and to give up.
     package var partialLifetime: Int64 = 120_000

@@ -1,5 +1,6 @@
 import EtcdMembership
 import EtcdRaftMessages
+import EtcdSockets
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -33,6 +34,7 @@ final class SnapshotPost: ChannelInboundHandler, @unchecked Sendable {
     private var lastProgress = NIODeadline.now()
     private var sentBytes = 0
     private var sentAtLastTick = 0
+    private var acknowledgedBytes: UInt64 = 0
     private var isSent = false
     private var answer: HTTPResponseHead?
     private var text = ByteBuffer()
@@ -43,6 +45,9 @@ final class SnapshotPost: ChannelInboundHandler, @unchecked Sendable {
         self.core = core
         self.ended = ended
     }
+
+    /// When the network took the last byte; nil before.
+    var awaitsVerdictSince: NIODeadline? { isSent ? lastProgress : nil }
 
     func start(
         _ message: Message, to url: ServiceURL, path: String, _ headers: HTTPHeaders, on thread: NIOThreadPool,
@@ -124,6 +129,8 @@ final class SnapshotPost: ChannelInboundHandler, @unchecked Sendable {
         guard let channel else { return }
         SendBuffer.grow(channel, taken: sentBytes - sentAtLastTick)
         sentAtLastTick = sentBytes
+        let acknowledged = TCPInfo(channel).acknowledgedBytes
+        if exchange(&acknowledgedBytes, with: acknowledged) != acknowledged { lastProgress = now }
         if now - lastProgress > (isSent ? Self.answerTimeout : Self.progressTimeout) { end(.broken(.timedOut)) }
     }
 

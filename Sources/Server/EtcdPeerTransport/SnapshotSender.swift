@@ -15,7 +15,9 @@ final class SnapshotSender: @unchecked Sendable {
 
     var to: UInt64 { message.to }
     private let message: Message
-    private let database: BackendSnapshot
+    /// Nil once the transfer no longer needs it.
+    private var database: BackendSnapshot?
+    private let size: Int
     private let core: TransportCore
     private let picker: URLPicker
     private let id = UInt64.random(in: 0 ... .max)
@@ -43,6 +45,7 @@ final class SnapshotSender: @unchecked Sendable {
     ) {
         self.message = message
         self.database = database
+        size = database.size
         self.picker = picker
         self.core = core
         self.finished = finished
@@ -55,9 +58,9 @@ final class SnapshotSender: @unchecked Sendable {
         log(.info, "sending database snapshot")
         thread.start()
         // Before the connection is made, since a member of etcd does not wait that long for the next byte.
-        thread.submit { [self] state in
+        thread.submit { [self, database] state in
             guard state == .active else { return }
-            let result = Result { try database.check() }
+            let result = Result { try database?.check() }
             guard (try? gate.pass()) != nil else { return }
             core.loop.execute { [self] in
                 if case .failure(let error) = result { return finish(.malformed("\(error)")) }
@@ -95,7 +98,7 @@ final class SnapshotSender: @unchecked Sendable {
     private func transferHeaders(to url: ServiceURL) -> HTTPHeaders {
         var headers = core.headers(to: url)
         headers.add(name: PeerHeader.snapshotTransfer, value: String(id, radix: 16))
-        headers.add(name: PeerHeader.snapshotSize, value: "\(database.size)")
+        headers.add(name: PeerHeader.snapshotSize, value: "\(size)")
         return headers
     }
 
@@ -106,7 +109,7 @@ final class SnapshotSender: @unchecked Sendable {
             headers.add(name: "Trailer", value: PeerHeader.databaseSHA256)
             send(to: url, path: "/raft/snapshot", headers) { [database] send in
                 var hash = DatabaseHash()
-                try database.write { chunk in
+                try database?.write { chunk in
                     hash.update(chunk)
                     try send(ByteBuffer(bytes: chunk))
                 }
@@ -120,6 +123,7 @@ final class SnapshotSender: @unchecked Sendable {
             }
             let limits = core.settings.transferLimits
             send(to: url, path: SnapshotBody.chunksPath, transferHeaders(to: url)) { [database, id, compression] send in
+                guard let database else { return nil }
                 var encoder = ChunkEncoder(transfer: id, compression: compression, limits: limits)
                 try encoder.encode(database, from: offset) { header, body in
                     var bytes = ByteBufferAllocator().buffer(capacity: header.count + body.count)
@@ -156,7 +160,12 @@ final class SnapshotSender: @unchecked Sendable {
         post.start(message, to: url, path: path, headers, on: thread, body)
     }
 
-    func tick(_ now: NIODeadline) { post?.tick(now) }
+    func tick(_ now: NIODeadline) {
+        post?.tick(now)
+        guard let since = post?.awaitsVerdictSince else { return }
+        transfer.awaitVerdict(quietFor: now.milliseconds - since.milliseconds)
+        if !transfer.needsDatabase { database = nil }
+    }
 
     /// Ends the transfer.
     func finish(_ error: TransportError?) {
@@ -183,7 +192,7 @@ final class SnapshotSender: @unchecked Sendable {
             level: level, text,
             metadata: [
                 "snapshot-index": .stringConvertible(message.snapshot?.metadata.index ?? 0),
-                "remote-peer-id": .string(Identity.text(message.to)), "bytes": .stringConvertible(database.size),
+                "remote-peer-id": .string(Identity.text(message.to)), "bytes": .stringConvertible(size),
                 "remote-peer-urls": core.urls(of: message.to),
             ].merging(more) { first, _ in first })
     }

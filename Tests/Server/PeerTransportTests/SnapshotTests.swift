@@ -105,6 +105,25 @@ private func snapshotMessage(from: UInt64 = 1, to: UInt64 = 2, index: UInt64 = 7
         close(silent)
     }
 
+    @Test("A sender lets go of the database while it waits for a receiver that has been sent all of it")
+    func awaitedVerdict() async throws {
+        let one = try await Node(1)
+        let (silent, port) = try Node.listen(0)
+        let backend = try makeBackend(in: one.directory, megabytes: 0)
+        one.transport.setPeer(2, urls: ["http://127.0.0.1:\(port)"])
+        weak var pinned: BackendSnapshot?
+        do {
+            let database = try backend.snapshot()
+            pinned = database
+            one.transport.sendSnapshot(snapshotMessage(to: 2), database)
+        }
+        let log = try await one.log.wait("it is released") { _ in pinned == nil }
+        #expect(log.snapshots.isEmpty, "the transfer goes on")
+        backend.close()
+        try await one.stop()
+        close(silent)
+    }
+
     @Test("A snapshot whose receiver's process ends is given up long before one whose receiver is silent")
     func receiverEnds() async throws {
         let one = try await Node(1)
