@@ -6,6 +6,7 @@ import pytest
 
 from harness import settings
 from harness.etcdctl import Session
+from harness.waiting import wait_until
 
 SERVERS = {"3.4": settings.GENUINE, "3.5": settings.GENUINE_SERVERS["3.5"], "ours": settings.UNDER_TEST}
 
@@ -198,11 +199,10 @@ def test_watching(ctl):
     # The watches are there when they can see a key that is written again and again.
     while not (one.lines and some.lines and len(several.lines) >= 3):
         ctl.quiet("put", "foo", "bar")
-    assert one.lines[:3] == ["PUT", r"\x66\x6f\x6f", r"\x62\x61\x72"]
-    assert some.lines[:3] == ["PUT", "foo", "bar"]
+    assert one.wait_lines(3).lines[:3] == ["PUT", r"\x66\x6f\x6f", r"\x62\x61\x72"]
+    assert some.wait_lines(3).lines[:3] == ["PUT", "foo", "bar"]
     ctl.quiet("put", "zoo", "val")
-    several.wait_lines(len(several.lines) // 3 * 3 + 3 if several.lines[-2] != "zoo" else len(several.lines))
-    assert several.lines[-3:] == ["PUT", "zoo", "val"]
+    wait_until(lambda: several.lines[-3:] == ["PUT", "zoo", "val"], "the event of the second watch")
     for running in (one, some, several):
         running.stop()
     first = int(re.search(r'"revision":(\d+)', ctl.quiet("put", "k", "old", "-w", "json").output)[1])

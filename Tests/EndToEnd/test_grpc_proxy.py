@@ -150,7 +150,7 @@ def test_a_namespace_is_all_that_clients_see(member, proxy_to):
     watch = session.start("watch", "", "--prefix")
     lease = session.grant(60)
     wait_until(lambda: session.quiet("put", "my-key", "abc", f"--lease={lease}").ok and watch.lines, "an event", 20)
-    assert watch.lines[:3] == ["PUT", "my-key", "abc"]
+    assert watch.wait_lines(3).lines[:3] == ["PUT", "my-key", "abc"]
     assert member.get("my-prefix/my-key") == "abc" and member.get("my-key") is None
     assert session.quiet("get", "", "--prefix").output == "my-key\nabc\n"
     assert session.quiet("get", "", "--from-key").output == "my-key\nabc\n"
