@@ -47,7 +47,7 @@ final class SimulatedTransfers {
         limits.chunkBytes = random.pick([1_000, 4_096, 10_000, limits.chunkBytes])
         limits.retryPause = random.pick([5, 30, limits.retryPause])
         limits.resumeTimeout = random.pick([50, 1_000, limits.resumeTimeout])
-        limits.refusalTimeout = limits.resumeTimeout * limits.refusalTimeout / TransferLimits().resumeTimeout
+        limits.holdTimeout = min(limits.holdTimeout, limits.resumeTimeout)
         limits.partialLifetime = random.pick([100, 2_000, limits.partialLifetime])
     }
 
@@ -95,10 +95,7 @@ final class SimulatedTransfers {
     }
 
     private func answer(about transfer: Transfer) -> OutgoingTransfer.Answer {
-        if let incoming = incoming(for: transfer) {
-            return .has(bytes: incoming.progress.offset(of: transfer.description.id))
-        }
-        return link(of: transfer).isBlocked || transfer.target.process != nil ? .unanswered : .refused
+        incoming(for: transfer).map { .has(bytes: $0.progress.offset(of: transfer.description.id)) } ?? .unanswered
     }
 
     private func carryOut(_ step: OutgoingTransfer.Step, _ transfer: Transfer) {

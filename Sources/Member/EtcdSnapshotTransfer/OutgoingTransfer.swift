@@ -9,8 +9,6 @@ package struct OutgoingTransfer {
         /// It takes only etcd's form.
         case unsupported
         case unanswered
-        /// Nothing listens at any of its addresses.
-        case refused
     }
 
     package enum Step: Equatable, Sendable {
@@ -43,8 +41,7 @@ package struct OutgoingTransfer {
             return .sendChunks(from: 0)
         }
         switch answer {
-        case .unanswered: return now - brokenAt < limits.resumeTimeout ? .ask(after: limits.retryPause) : .giveUp
-        case .refused: return now - brokenAt < limits.refusalTimeout ? .ask(after: limits.retryPause) : .giveUp
+        case .unanswered: return now - brokenAt < limits.holdTimeout ? .ask(after: limits.retryPause) : .giveUp
         case .has(let bytes) where bytes == size || needsDatabase && bytes > 0 && bytes < size:
             if bytes > progress.bytes {
                 self.progress = (bytes, now)

@@ -10,13 +10,10 @@ package struct TransferLimits: Sendable {
     package var chunkBytes = 256 << 10
     /// The pause before the sender asks the receiver again.
     package var retryPause: Int64 = 200
-    /// How long the sender retries without progress. Meanwhile it pins pages of its database, and keeps its log in memory.
+    /// How long the sender resumes without progress, while the receiver responds.
     package var resumeTimeout: Int64 = 60_000
-    /// The same while the receiver's addresses refuse connections. Its process has ended, and the partial file is of no more use,
-    /// unless it is only a proxy that restarts.
-    package var refusalTimeout: Int64 = 5_000
-    /// How long the sender pins its pages when all is sent and the connection is quiet. A proxy may still lose the last chunks, but the
-    /// receiver's check may take minutes, in which the sender's file would grow.
+    /// How long the sender pins its pages once it sends none of them: the connection has broken, or all is sent. That is enough for a
+    /// proxy to restart. The receiver may be gone, or check for minutes, while the sender's file would grow.
     package var holdTimeout: Int64 = 5_000
     /// How long the receiver keeps a partial file after its last chunk: longer than a sender takes to notice a dead connection
     /// (30 s) and to give up.

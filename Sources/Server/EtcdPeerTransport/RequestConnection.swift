@@ -46,8 +46,6 @@ final class RequestConnection: @unchecked Sendable {
     private var attempt = 0
     /// When the last answered request left. The next travels as long, so the peer sees no longer a pause than from here.
     private(set) var lastSentAt = NIODeadline.now()
-    /// Whether the last request failed because nothing listens at its URL.
-    private(set) var wasRefused = false
 
     init(dialer: Dialer) {
         self.dialer = dialer
@@ -59,7 +57,6 @@ final class RequestConnection: @unchecked Sendable {
     /// Sends `question` to `url`, on the connection that there is or on a new one.
     func ask(_ question: Question, at url: ServiceURL, completion: @escaping Completion) {
         invariant(pending == nil, "a connection carries one request at a time")
-        wasRefused = false
         if !question.isRetried, .now() - lastSentAt > PeerTimeout.safeReuse { disconnect() }
         let timer = dialer.loop.scheduleTask(in: question.timeout) { self.fail(TransportError.timedOut) }
         pending = Pending(question: question, completion: completion, timer: timer)
@@ -87,7 +84,6 @@ final class RequestConnection: @unchecked Sendable {
                 self.lastSentAt = .now()
                 self.onConnect.take()?(nil)
             case .failure(let error):
-                self.wasRefused = Dialer.isRefusal(error)
                 self.fail(TransportError(dialling: url, error))
             }
         }

@@ -26,8 +26,6 @@ final class SnapshotSender: @unchecked Sendable {
     /// Closed at the end, after which the event loop may be gone.
     private let gate = ChunkGate(1)
     private let questions: RequestConnection
-    /// The URLs that refused the connection when they were last asked.
-    private var refusing: Set<ServiceURL> = []
     private var pause: Scheduled<Void>?
     private var post: SnapshotPost?
     private let startedAt = NIODeadline.now()
@@ -79,8 +77,7 @@ final class SnapshotSender: @unchecked Sendable {
         questions.ask(question, at: url) { [self] result in
             guard !isFinished else { return }
             questions.close()
-            if questions.wasRefused { refusing.insert(url) } else { refusing.remove(url) }
-            var answer: OutgoingTransfer.Answer = refusing.isSuperset(of: picker.urls) ? .refused : .unanswered
+            var answer = OutgoingTransfer.Answer.unanswered
             if case .success(let response) = result {
                 if response.status == 404 { answer = .unsupported }
                 if response.status == 200,

@@ -162,11 +162,9 @@ private struct Receiver {
         [begins, (1, nil, asks), (2, .has(bytes: 0), .giveUp)],
         [begins, (1, nil, asks), (2, .unsupported, .giveUp)],
         [begins, (1, nil, asks), (2, .has(bytes: 101), .giveUp)],
-        // The timeout counts from the break.
-        [begins, (500, nil, asks), (559, .unanswered, asks), (560, .unanswered, .giveUp)],
-        // A proxy restarts within seconds. A port that refuses for longer has no process.
-        [begins, (1, nil, asks), (5, .refused, asks), (6, .has(bytes: 10), .sendChunks(from: 10))],
-        [begins, (1, nil, asks), (5, .refused, asks), (6, .refused, .giveUp)],
+        // A proxy restarts within seconds of the break. After that, the receiver may be gone for good.
+        [begins, (500, nil, asks), (504, .unanswered, asks), (505, .has(bytes: 10), .sendChunks(from: 10))],
+        [begins, (500, nil, asks), (504, .unanswered, asks), (505, .unanswered, .giveUp)],
         // Progress starts it anew; connections that bring nothing do not.
         [
             begins, (500, nil, asks), (501, .has(bytes: 10), .sendChunks(from: 10)), (900, nil, asks),
@@ -183,6 +181,15 @@ private struct Receiver {
             let taken = answer.map { transfer.take($0, now: now) } ?? transfer.connectionBroke(now: now)
             #expect(taken == step, "at \(seconds) s")
         }
+    }
+
+    @Test(arguments: [(4_999, 99, true), (5_000, 99, false), (5_000, 100, true)] as [(Int64, Int, Bool)])
+    func afterALongWaitForTheVerdictOnlyAWholeDatabaseIsResumed(quiet: Int64, has: Int, resumes: Bool) {
+        var transfer = OutgoingTransfer(size: 100, limits: TransferLimits())
+        _ = transfer.take(.has(bytes: 0), now: 0)
+        transfer.awaitVerdict(quietFor: quiet)
+        _ = transfer.connectionBroke(now: quiet)
+        #expect(transfer.take(.has(bytes: has), now: quiet) == (resumes ? .sendChunks(from: has) : .giveUp))
     }
 
     @Test("Of 300 chunks that do not compress, few are tried; the ones after them are compressed again")

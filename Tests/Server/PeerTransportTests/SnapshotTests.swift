@@ -124,7 +124,7 @@ private func snapshotMessage(from: UInt64 = 1, to: UInt64 = 2, index: UInt64 = 7
         close(silent)
     }
 
-    @Test("A snapshot whose receiver's process ends is given up long before one whose receiver is silent")
+    @Test("A snapshot whose receiver's process ends is given up")
     func receiverEnds() async throws {
         let one = try await Node(1)
         let (listener, port) = try Node.listen(0)
