@@ -29,7 +29,17 @@ static void *collapse(void *unused) {
     return unused;
 }
 
+// They slow AMD's processors down, and others are not measured (decision 8).
+static int do_huge_pages_pay(void) {
+#ifdef __x86_64__
+    return __builtin_cpu_is("intel");
+#else
+    return 0;
+#endif
+}
+
 void etcd_map_code_in_huge_pages(void) {
+    if (!do_huge_pages_pay()) return;
     pthread_t thread;
     if (pthread_create(&thread, NULL, collapse, NULL) == 0) pthread_detach(thread);
 }
