@@ -4,7 +4,8 @@ import NIOCore
 /// and small calls. It does no I/O.
 ///
 /// A ping waits behind all that the sender has queued, so it measures what arrives in a round trip and how long that queue is. The window
-/// doubles while that raises the rate or nothing queues, and never shrinks, as in grpc-go.
+/// doubles while that raises the rate or nothing queues, and never shrinks, as in grpc-go. It also doubles if it is used up many times a
+/// second, since each quarter costs a ping and an update.
 ///
 /// A link that has become longer delays pings just as a queue does. So the round trip is measured again now and then, after the queue has
 /// been left to drain.
@@ -36,6 +37,8 @@ package struct LinkWindow {
     /// Since the frame that began the measurement, or else since the last one ended.
     private var bytes = 0
     private var pingedAt: NIODeadline?
+    /// When the last quarter of the window was complete, and how long after the one before.
+    private var quarter: (end: NIODeadline, time: TimeAmount)?
     /// Of the ping that is under way, or else of the next.
     private var purpose = Purpose.rate
     /// In bytes per nanosecond, just before the window was doubled. Only the next measurement tells whether that has paid.
@@ -63,6 +66,7 @@ package struct LinkWindow {
         bytes += count
         guard pingedAt == nil, bytes >= size / 4 else { return false }
         (bytes, pingedAt) = (count, now)
+        quarter = (now, quarter.map { now - $0.end } ?? Self.harmlessDelay)
         return true
     }
 
@@ -74,18 +78,25 @@ package struct LinkWindow {
         case .rate:
             roundTrip = min(roundTrip, delay)
             // A quarter may have come before the ping, and another may await its update.
-            if bytes >= size / 3 { judge(bytes, in: delay, now: now) }
+            if bytes >= size / 3 {
+                judge(bytes, in: delay, now: now)
+            } else if let quarter, quarter.time * 4 < Self.harmlessDelay {
+                double()
+            }
         case .drain: (purpose, pingedAt) = (.roundTrip, now)
         case .roundTrip: (roundTrip, drainedAt) = (delay, now)
         }
         return pingedAt != nil
     }
 
+    private mutating func double() { size = min(2 * size, Int(Int32.max)) }
+
     private mutating func judge(_ bytes: Int, in delay: TimeAmount, now: NIODeadline) {
         let latest = Double(bytes) / Double(max(1, delay.nanoseconds))
         let queues = Double(delay.nanoseconds) > Self.significantFactor * Double(roundTrip.nanoseconds)
         if !queues || delay < Self.harmlessDelay || latest > Self.significantFactor * rate {
-            (size, rate) = (min(2 * size, Int(Int32.max)), latest)
+            double()
+            rate = latest
         } else {
             rate = .infinity
             if now > drainedAt + roundTrip * Self.roundTripsBetweenDrains { purpose = .drain }

@@ -117,11 +117,15 @@ import Testing
         }
     }
 
-    @Test func smallCallsAreSeldomPingedAndWidenNothing() {
+    /// Calls that never fill the window, one each 100 µs for a second, on a link without delay.
+    @Test(arguments: [(bytes: 200, factor: 1), (bytes: 2_000, factor: 8), (bytes: 8_000, factor: 32)])
+    func callsWidenItToWhatArrivesInAHarmlessTimeAndAreSeldomPinged(bytes: Int, factor: Int) {
         var (window, pings) = (LinkWindow(size: LinkWindow.initialSize), 0)
-        for _ in 0..<1_000 where window.received(200, now: .distantPast) {
-            pings += window.acknowledged(now: .distantPast) ? 2 : 1
+        for call in 1...10_000 as ClosedRange<UInt64> {
+            let now = NIODeadline.uptimeNanoseconds(call * 100_000)
+            if window.received(bytes, now: now) { pings += window.acknowledged(now: now) ? 2 : 1 }
         }
-        #expect(pings == 12 && window.size == LinkWindow.initialSize)
+        #expect(window.size == factor * LinkWindow.initialSize)
+        #expect(pings < 200)
     }
 }
