@@ -1,4 +1,5 @@
 import CEtcdShims
+import EtcdSockets
 import Glibc
 
 /// An epoll loop on one thread, which relays bytes between endpoints and the clients that it has accepted.
@@ -117,7 +118,7 @@ final class Relay {
         var on: Int32 = 1
         setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
         setsockopt(descriptor, SOL_SOCKET, SO_KEEPALIVE, &on, socklen_t(MemoryLayout<Int32>.size))
-        for (option, value) in [(TCP_KEEPIDLE, Int32(15)), (TCP_KEEPINTVL, 15), (TCP_KEEPCNT, 9)] {
+        for (option, value) in TCPKeepalive.options() {
             var value = value
             setsockopt(descriptor, Int32(IPPROTO_TCP), option, &value, socklen_t(MemoryLayout<Int32>.size))
         }

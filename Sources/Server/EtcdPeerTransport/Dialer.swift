@@ -62,9 +62,8 @@ package struct Dialer {
         case .unix, .unixs: return bootstrap.connect(unixDomainSocketPath: url.host)
         case .http, .https: break
         }
-        // The system would wait two hours before it finds out that the peer's machine has restarted.
-        for (option, value) in [(TCP_KEEPIDLE, 15), (TCP_KEEPINTVL, 15), (TCP_KEEPCNT, 9)] {
-            _ = bootstrap.channelOption(.tcpOption(NIOBSDSocket.Option(rawValue: option)), value: value)
+        for (option, value) in TCPKeepalive.options() {
+            _ = bootstrap.channelOption(.tcpOption(NIOBSDSocket.Option(rawValue: option)), value: .init(value))
         }
         guard let localAddress else { return names.connect(bootstrap, host: url.host, port: url.port) }
         do {

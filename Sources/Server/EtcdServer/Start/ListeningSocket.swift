@@ -99,11 +99,6 @@ final class ListeningSocket {
         return false
     }
 
-    /// TCP keepalive, as etcd's connections have it: the idle seconds before the first probe, the seconds between
-    /// probes, and the number of unanswered probes after which the connection is closed. A host that has vanished is
-    /// noticed within three minutes.
-    private static let keepalive = [(TCP_KEEPIDLE, Int32(30)), (TCP_KEEPINTVL, 15), (TCP_KEEPCNT, 9)]
-
     /// Creates a socket. Its connections inherit the options set here.
     private func openTCP(family: Int32) throws(StartError) {
         descriptor = socket(family, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
@@ -118,7 +113,7 @@ final class ListeningSocket {
         // small messages would wait for the acknowledgement of the previous one.
         _ = set(Int32(IPPROTO_TCP), TCP_NODELAY, 1)
         _ = set(SOL_SOCKET, SO_KEEPALIVE, 1)
-        for (option, value) in Self.keepalive { _ = set(Int32(IPPROTO_TCP), option, value) }
+        for (option, value) in TCPKeepalive.options(idleSeconds: 30) { _ = set(Int32(IPPROTO_TCP), option, value) }
         if options.reusesPort && !set(SOL_SOCKET, SO_REUSEPORT, 1) { throw failure("setsockopt") }
     }
 
