@@ -177,6 +177,7 @@ import Testing
         ([(":method", "POST"), ("content-type", "application/grpcx")], "415", "3"),
         ([(":method", "POST")], "415", "3"),
         ([(":method", "POST"), ("content-type", "application/grpc"), ("grpc-timeout", "1x")], "400", "13"),
+        ([(":method", "POST"), ("content-type", "application/grpc"), ("grpc-timeout", "0n")], "200", "4"),
         ([(":method", "POST"), ("content-type", "application/grpc+proto"), ("grpc-encoding", "br")], "200", "12"),
     ])
     func headsThatAreRefused(fields: [(String, String)], httpStatus: String, code: String) throws {

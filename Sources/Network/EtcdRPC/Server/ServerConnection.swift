@@ -264,7 +264,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         for case let stream as ServerStream in session.streams where !stream.isFinished {
             guard let deadline = stream.deadline else { continue }
             if deadline <= now {
-                stream.fail(Status(.deadlineExceeded, "context deadline exceeded"), reason: .deadlineExceeded)
+                stream.expire()
             } else if deadline < next {
                 next = deadline
             }

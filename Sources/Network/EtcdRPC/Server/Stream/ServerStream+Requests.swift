@@ -26,6 +26,7 @@ extension ServerStream {
             let text = "grpc: Decompressor is not installed for grpc-encoding \"\(name)\""
             return fail(Status(.unimplemented, text), reason: .refused(Status(.unimplemented, text)))
         }
+        if head.timeout == 0 { return expire() }
         if headBytes > 0, let refusal = noteHeld() { return refuseCall(refusal) }
         switch entry.method {
         case .unary: kind = .unary
@@ -158,6 +159,9 @@ extension ServerStream {
             throw Status(.internal, "grpc: failed to decompress the received message: not a gzip stream")
         }
     }
+
+    /// The call's deadline has passed.
+    func expire() { fail(Status(.deadlineExceeded, "context deadline exceeded"), reason: .deadlineExceeded) }
 
     func refuseCall(_ status: Status) { fail(status, reason: .refused(status)) }
 
