@@ -101,6 +101,8 @@ final class SimulatedMachine {
         if !isInjured, endedInDefragmentation || random.one(in: 3) { checkOffline() }
         do {
             let process = try MemberProcess(self, world: world, random: random.fork())
+            // The last files that a start reads are optional, so it may not have noticed.
+            if powerIsLost { throw StartError("the power went during the start") }
             self.process = process
             endedInDefragmentation = false
             let leftover = process.paths.database + ".tmp"
