@@ -141,6 +141,7 @@ extension MemberProcess {
         let order = backendWork.orders.removeFirst()
         var time = random.delay(around: 20)
         if case .commit = order { time += machine.synchronizationTime(count: 2) }
+        if case .restore = order { time += machine.synchronizationTime(count: 4) }
         afterDisk(time) { [self] in
             if case .defragment = order {
                 for begins in backendWork.beforeDefragmentation { begins() }

@@ -74,6 +74,8 @@ package struct BackendSchedule<Waiter> {
     /// that is being opened, and the messages after it.
     private var written: [Message] = []
     private var told = 0
+    /// How many of the last of them ``takeResponses(from:)`` has yet to see.
+    private var unanswered = 0
 
     /// A schedule that starts at `now`, in milliseconds like all times here.
     package init(_ limits: Limits, now: Int64) {
@@ -165,6 +167,18 @@ package struct BackendSchedule<Waiter> {
         } else {
             written += messages
         }
+        unanswered += messages.count
+    }
+
+    /// Takes out of the messages that wait what `member` responds to others. That says only what is on disk, and their quorum must
+    /// not wait for this member's store.
+    mutating func takeResponses(from member: UInt64) -> [Message] {
+        var responses: [Message] = []
+        for position in (told..<written.count).suffix(exchange(&unanswered, with: 0)) {
+            responses += written[position].responses.filter { $0.to != member }
+            written[position].responses.removeAll { $0.to != member }
+        }
+        return responses
     }
 
     /// What to do next with what the log has written; nil if nothing can be done now. A snapshot waits for the commit

@@ -157,10 +157,15 @@ public final class WriteAheadLog: @unchecked Sendable {
 
     /// Appends the record of a snapshot and makes it durable.
     public func saveSnapshot(_ snapshot: WALSnapshot) throws(WALError) {
+        try append(snapshot)
+        try synchronize()
+    }
+
+    /// Appends the record of a snapshot, which the next sync makes durable.
+    package func append(_ snapshot: WALSnapshot) throws(WALError) {
         encoder.append(.snapshot, snapshot.encoded())
         try flush()
         lastIndex = max(lastIndex, snapshot.index)
-        try synchronize()
     }
 
     /// Returns when all that was appended before the call is on stable storage. Any thread may call this.

@@ -76,6 +76,8 @@ final class SimulatedMember {
     var refusal: StartError?
     /// Whether orders for the log wait and none comes back.
     var diskStalls = false
+    /// If not, a leader's snapshot waits for ``runCommit()`` and ``finishCommit()``.
+    var installsAtOnce = true
     /// The pairs that the member served first. It becomes ready only if it acts unasked.
     private(set) var firstContents: [String: String]?
     var isReady: Bool { firstContents != nil }
@@ -243,7 +245,7 @@ final class SimulatedMember {
             try record.write(to: opened.log)
             take(.snapshotSaved(record.snapshot))
         }
-        guard batch.appended.contains(where: { $0.snapshot?.isEmpty == false }) else { return }
+        guard installsAtOnce, batch.appended.contains(where: { $0.snapshot?.isEmpty == false }) else { return }
         while !loop.isBackendIdle {
             turn()
             try runCommit()

@@ -122,6 +122,29 @@ import Testing
         #expect(try late.disk.list("data/member/snap").filter { $0.hasSuffix(".db") } == [])
     }
 
+    @Test func aMemberThatHasYetToInstallASnapshotCompletesTheQuorum() throws {
+        var scene = try Scene()
+        let third = try #require(scene.trio.members.first { $0 !== scene.leader && $0 !== scene.late })
+        scene.late.installsAtOnce = false
+        scene.trio.cut = [third.core.settings.memberID]
+        try scene.trio.tick()
+        for number in 0..<3 {
+            try scene.put("new", "\(number)")
+            try scene.trio.tick()
+            #expect(try scene.leader.contents() == scene.contents)
+        }
+        #expect(scene.trio.carried == [scene.lateID: 1] && scene.late.restorations == 0)
+
+        for _ in 0..<3 {
+            try scene.late.runCommit()
+            try scene.late.finishCommit()
+            scene.late.turn()
+        }
+        try scene.heal()
+        #expect(scene.trio.carried == [scene.lateID: 1])
+        try scene.check()
+    }
+
     /// So a member that stops since a leader's snapshot cannot be installed has no leadership to hand over.
     @Test func aMemberThatInstallsASnapshotIsNotElected() throws {
         var scene = try Scene()
@@ -283,7 +306,9 @@ import Testing
         try scene.late.stop()
         let file = HistoryFile(beside: "data/member/snap", on: scene.late.disk)
         let sent = Lineage(origin: 7, through: isOfThatSnapshot ? index : index - 1)
-        try file.expect(sent, after: HistoryRecord(Lineage(origin: Lineage.empty)))
+        let earlier = HistoryRecord(Lineage(origin: Lineage.empty))
+        try file.write(earlier)
+        try file.expect(sent, after: earlier)
         try scene.late.reopen()
         let record = scene.late.core.history.record
         #expect(record.lineage.origin == (isOfThatSnapshot ? 7 : nil) && !record.isConfirmed)

@@ -70,9 +70,14 @@ package struct HistoryFile: Sendable {
     /// A leader's snapshot is about to be recorded. One of etcd has no lineage.
     /// - Parameter record: the member's own, which may so far be known from the last snapshot's file alone.
     package func expect(_ lineage: Lineage?, after record: HistoryRecord) throws(DiskError) {
-        try write(record)
-        try incoming.remove()
-        if let lineage { try incoming.write(Self.encoded(HistoryRecord(lineage))) }
+        guard let lineage else {
+            try write(record)
+            return try incoming.remove()
+        }
+        // A quorum may be waiting for these syncs.
+        let isSaved = read().map { $0.lineage.through >= Self.read(incoming)?.lineage.through ?? 0 } ?? false
+        if !isSaved { try write(record) }
+        try incoming.write(Self.encoded(HistoryRecord(lineage)))
     }
 
     /// Nil if there is no file, or it is not intact.

@@ -128,8 +128,8 @@ package final class BackendWork {
             // It was removed if it had the name of one that was dropped.
             guard disk.exists(snapshots.databasePath(index: index)) else { return tell(.snapshotCompared(.unreadable)) }
             do {
+                if unsavedHistory != nil { try write(record) }
                 try history.expect(lineage, after: record)
-                unsavedHistory = nil
             } catch {
                 reached(.postponed(.history, error))
                 return tell(.snapshotCompared(.unreadable))

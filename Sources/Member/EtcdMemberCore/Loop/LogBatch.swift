@@ -65,7 +65,7 @@ extension WriteAheadLog {
             return try append(order.entries, hardState: state)
         }
         try snapshots.save(snapshot)
-        try saveSnapshot(WALSnapshot(snapshot.metadata))
+        try append(WALSnapshot(snapshot.metadata))
         try append(order.entries, hardState: state)
         return true
     }

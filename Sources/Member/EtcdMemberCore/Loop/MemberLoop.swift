@@ -143,6 +143,7 @@ package final class MemberLoop {
             core.watchdog.written(messages, now: now)
             schedule.noteWritten(messages)
             takeWritten()
+            core.route(schedule.takeResponses(from: core.settings.memberID))
         case .committed(let job, let snapshot): finishCommit(job, snapshot)
         case .restored(let state):
             tellWritten(schedule.finishRestoration(), restored: state)
