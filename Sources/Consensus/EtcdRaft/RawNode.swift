@@ -127,6 +127,9 @@ public final class RawNode {
     /// Whether this leader has yet to find out where the log of `member` agrees with its own.
     package func isProbing(_ member: UInt64) -> Bool { replica.tracker[member]?.state == .probe }
 
+    /// Whether this member would campaign if it were told to.
+    package var isPromotable: Bool { replica.isPromotable }
+
     /// Makes a leader's next heartbeats a round, as if a read waited, and returns its number. Numbers rise within a term.
     package func numberNextHeartbeats() -> UInt64 {
         replica.leadership.reads.wantsRound = true

@@ -23,12 +23,12 @@ extension MemberCore {
         handovers.append(LeadershipHandover(token: token, target: target, deadline: deadline, isAwaited: isAwaited))
     }
 
-    /// The voter that can best lead when this member stops: of those that stay, the target of a transfer under way, or else the one
+    /// The voter that can best lead when this member stops: of those that are fit, the target of a transfer under way, or else the one
     /// connected for longest. Nil when there is none, or when this member does not lead.
     package var successor: UInt64? {
         guard isLeader else { return nil }
         let active = confState.voters.sorted().compactMap { id -> (id: UInt64, since: Int64)? in
-            guard id != settings.memberID, !stopping.contains(id) else { return nil }
+            guard id != settings.memberID, !unfit.contains(id) else { return nil }
             return peerActiveSince(id).map { (id, $0) }
         }
         return (active.first { $0.id == raft.leadTransferee } ?? active.min { $0.since < $1.since })?.id
@@ -53,13 +53,13 @@ extension MemberCore {
         }
     }
 
-    /// The voter with the longest log, of those that this leader has heard from recently; nil if there is none. One that stops is
+    /// The voter with the longest log, of those that this leader has heard from recently; nil if there is none. An unfit one is
     /// the last choice.
     var bestFollower: UInt64? {
         let candidates = raft.status.progress.filter { id, progress in
             id != settings.memberID && !progress.isLearner && progress.recentlyActive
         }
-        let staying = candidates.filter { !stopping.contains($0.key) }
-        return (staying.isEmpty ? candidates : staying).max { ($0.value.match, $0.key) < ($1.value.match, $1.key) }?.key
+        let fit = candidates.filter { !unfit.contains($0.key) }
+        return (fit.isEmpty ? candidates : fit).max { ($0.value.match, $0.key) < ($1.value.match, $1.key) }?.key
     }
 }

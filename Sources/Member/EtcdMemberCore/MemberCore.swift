@@ -70,8 +70,8 @@ package final class MemberCore {
     var wasStoodIn = false
     /// The member when responses last left it.
     var lastOverview: MemberOverview?
-    /// The members that are about to stop, by their last heartbeat responses to this leader; and this one, if it is.
-    var stopping: Set<UInt64> = []
+    /// The voters that are about to stop or cannot campaign, by their last heartbeat responses to this leader; and this one, if it stops.
+    var unfit: Set<UInt64> = []
     /// Whether the leader or the term has changed since the state machine was last told.
     private var hasNewLeader = false
     var requestIDs: RequestIDs
@@ -251,7 +251,7 @@ package final class MemberCore {
         // Only the vote requests of a transfer have a context.
         if message.type == .vote && !message.context.isEmpty { transferTerm = message.term }
         if message.type == .heartbeatResponse, confState.voters.contains(message.from) {
-            if message.reject != stopping.contains(message.from) { stopping.formSymmetricDifference([message.from]) }
+            if message.reject != unfit.contains(message.from) { unfit.formSymmetricDifference([message.from]) }
             commitWatchdog.heard(from: message.from, index: message.index)
             let isWriting = PeerWrites.isMarkedAsWriting(message)
             standstill.heard(from: message.from, isWriting: isWriting, tick: watchdog.ticks)
@@ -516,7 +516,7 @@ package final class MemberCore {
         followed = current
         followedSince = now
         hasNewLeader = true
-        stopping.formIntersection([settings.memberID])
+        unfit.formIntersection([settings.memberID])
         if isLeader, isTransferTerm { watchdog.tookOver() }
         peerWrites = PeerWrites(start: watchdog.ticks)
         if isLeader { electedAt = now }
@@ -539,7 +539,7 @@ package final class MemberCore {
         if message.type == .heartbeatResponse {
             (message.index, message.commit) = (commitWatchdog.durableIndex, digestedIndex)
             (message.logTerm, message.vote) = (connectedVoters, room)
-            message.reject = stopping.contains(settings.memberID)
+            message.reject = unfit.contains(settings.memberID) || !raft.isPromotable
             if watchdog.isWriting { PeerWrites.markAsWriting(&message) }
         }
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {

@@ -135,13 +135,18 @@ import Testing
         }
         #expect(scene.trio.carried == [scene.lateID: 1] && scene.late.restorations == 0)
 
+        // It could not campaign.
+        try scene.heal(ticks: 2)
+        #expect(scene.leader.core.bestFollower == third.core.settings.memberID)
+        #expect(scene.leader.core.unfit == [scene.lateID])
+
         for _ in 0..<3 {
             try scene.late.runCommit()
             try scene.late.finishCommit()
             scene.late.turn()
         }
         try scene.heal()
-        #expect(scene.trio.carried == [scene.lateID: 1])
+        #expect(scene.trio.carried == [scene.lateID: 1] && scene.leader.core.unfit.isEmpty)
         try scene.check()
     }
 

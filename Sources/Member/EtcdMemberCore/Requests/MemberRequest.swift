@@ -146,7 +146,7 @@ extension MemberLoop {
         case .prepareToStop(let reply):
             integrity.stopJudging()
             renewals.clock.stop()
-            core.stopping.insert(core.settings.memberID)
+            core.unfit.insert(core.settings.memberID)
             perform(.membership(.handOver(reply)))
         case .diskFailed(let reply): diskFailed { [unowned self] in answer(reply, ()) }
         }
