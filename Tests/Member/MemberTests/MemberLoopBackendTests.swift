@@ -131,7 +131,7 @@ import Testing
             """)
     }
 
-    /// The database that it brings takes the place of the one that is being written.
+    /// The database that it brings takes the place of the one that is being written. The leader hears of it before that.
     @Test func aLeadersSnapshotWaitsForTheRunningCommitAndItsSnapshot() throws {
         try LoopTranscript(
             leader: "b", arguments: ["--snapshot-catchup-entries", "0", "--snapshot-count", "2"]
@@ -166,6 +166,7 @@ import Testing
 
             log
             ----
+            advance: appendResponse to b, appendResponse to b
 
             backend
             ----
@@ -174,7 +175,6 @@ import Testing
 
             backend
             ----
-            advance: appendResponse to b, appendResponse to b
             """)
     }
 
@@ -250,6 +250,7 @@ import Testing
 
             log
             ----
+            advance: appendResponse to b, appendResponse to b
 
             backend
             ----
@@ -258,7 +259,6 @@ import Testing
 
             backend
             ----
-            advance: appendResponse to b, appendResponse to b
             settle: answer defragment x (etcdserver: the database was replaced by the leader's snapshot; defragment again)
             """)
     }
