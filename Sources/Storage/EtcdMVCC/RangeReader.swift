@@ -203,8 +203,9 @@ struct RangeReader {
         }
     }
 
-    /// Looks up every key-value that the index knows.
+    /// Looks up every key-value that the index knows, unless a scan finds exactly those.
     func checkStored() throws(StoreError) {
+        guard try KeyValueDigest(of: backend) != KeyValueDigest(of: index) else { return }
         var failure: StoreError?
         var place = RevisionPlace()
         index.forEach { _, record in
