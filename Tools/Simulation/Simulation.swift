@@ -99,7 +99,11 @@ package struct Simulation {
 
     /// Lets the conditions last from the first election until their crowds are served; returns how much of each bound was used.
     private func endure(_ conditions: LastingConditions) -> [String: Int] {
-        let isReady = { world.leader != nil && world.members.allSatisfy { $0.process?.isReady == true } }
+        // A sync that has begun before the conditions does not keep to them.
+        let isReady = {
+            world.leader != nil
+                && world.members.allSatisfy { $0.process?.isReady == true && $0.process?.logWork.isBusy == false }
+        }
         guard runUntil(10 * conditions.electionTimeout, isReady), let leader = world.leader else {
             world.recorder.violate("the cluster does not begin to serve")
             return [:]

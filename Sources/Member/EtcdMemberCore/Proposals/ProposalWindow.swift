@@ -42,6 +42,8 @@ struct ProposalWindow {
     private var diskTime = usualDiskTime
     /// One slow sync is a hiccup, and no reason to fill a thin link.
     private var sync: Int64 { pointwiseMin(syncs.last, pointwiseMax(syncs.before, syncs.present)).max() }
+    /// How much longer than that a recent sync took.
+    private var hiccup: Int64 { pointwiseMax(syncs.before, syncs.last).max() - sync }
 
     init(_ bounds: Bounds) {
         self.bounds = bounds
@@ -89,6 +91,8 @@ struct ProposalWindow {
     /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isLight` if the window could not have let
     /// fewer through.
     mutating func noteLatency(_ latency: Int64, bytes: Int, isLight: Bool, now: Int64) {
+        // As a base it would outlast the hiccup, and the bytes could then queue for as long. Hiccups that recur still open the window.
+        if latency > allowed, latency <= 2 * hiccup { return measured = max(measured, 2 * bytes) }
         // If far fewer bytes then take as long, everything has become slower, and a small window would only make requests time out.
         let isAsSlow = suspect.map {
             now - latency >= $0.end && 3 * bytes <= 2 * $0.bytes && 8 * latency >= 7 * $0.latency
