@@ -52,6 +52,13 @@ final class AnswerObserver {
     }
 }
 
+extension MemberProcess.Reply {
+    /// Whether it says what has become of the request.
+    var isOutcome: Bool {
+        if case .failure(let error) = self { error.isCertain } else { true }
+    }
+}
+
 extension EtcdError {
     /// Whether a client that gets this error knows that its request was not carried out.
     fileprivate var isCertain: Bool {

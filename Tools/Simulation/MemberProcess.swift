@@ -43,12 +43,17 @@ final class MemberProcess {
         /// The id of its request in the log; 0 for one that has none of its own.
         var id: UInt64 = 0
         var reply: (Reply) -> Void
-        /// Since when the loop has known of it. Nil for one that may wait for ever, as for the end of a compaction.
+        /// Since when the loop has known of it, if it is for the log.
         var takenAt: Int64?
+        /// Since when its timeout runs: from then, or from the last outcome of an earlier one. Nil for one that may wait for ever, as
+        /// for the end of a compaction.
+        var timedFrom: Int64?
     }
 
     /// What waits for the loop, by ticket.
     private var calls: [UInt32: WaitingCall] = [:]
+    /// The earliest `takenAt` of those that have got their outcome since the last tick.
+    private var earliestOutcome = Int64.max
     private lazy var keepAlives = KeepAliveStreams(of: self)
     private var reads: [UInt32: (EtcdError?) -> Void] = [:]
     private var lastTicket: UInt32 = 0
@@ -319,7 +324,10 @@ final class MemberProcess {
     }
 
     func noteTaken(_ batch: MemberLoop.Proposals) {
-        for proposal in batch.proposals where proposal.kind != .compaction { calls[proposal.ticket]?.takenAt = now }
+        for proposal in batch.proposals {
+            calls[proposal.ticket]?.takenAt = now
+            if proposal.kind != .compaction { calls[proposal.ticket]?.timedFrom = now }
+        }
     }
 
     /// Whoever asks gets an answer in time, though it may be that there is none, and no more may wait than are admitted.
@@ -327,7 +335,11 @@ final class MemberProcess {
         let waiting = loop.waitingRequests
         world.recorder.check(
             waiting <= world.maximumWaiting, "m\(machine.number) lets \(waiting) requests wait")
-        let oldest = calls.values.compactMap(\.takenAt).min() ?? now
+        let earliest = exchange(&earliestOutcome, with: .max)
+        for (ticket, call) in calls where call.timedFrom != nil && call.takenAt ?? .min >= earliest {
+            calls[ticket]?.timedFrom = now
+        }
+        let oldest = calls.values.compactMap(\.timedFrom).min() ?? now
         world.recorder.check(
             now - oldest <= core.settings.requestTimeout,
             "m\(machine.number) has left a request without an answer for \(now - oldest) ms")
@@ -387,6 +399,7 @@ final class MemberProcess {
         for answer in answers.byOrigin.joined() {
             guard let call = calls.removeValue(forKey: answer.ticket) else { continue }
             let waited = now - (call.takenAt ?? now)
+            if answer.reply.isOutcome { earliestOutcome = min(earliestOutcome, call.takenAt ?? .max) }
             if !world.settings.hasOperator { world.answers.answered(call.id, answer.reply, by: self, after: waited) }
             judgeWait(of: call.id, answer.reply)
             if let chunked = answer.chunked { respond(with: chunked, call.reply) } else { call.reply(answer.reply) }

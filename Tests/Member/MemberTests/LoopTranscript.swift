@@ -52,8 +52,8 @@ final class LoopTranscript {
     /// The orders of the current half of a turn.
     private var orders: [String] = []
 
-    /// A cluster at rest of so many members, led by a or by another one.
-    init(members: Int = 3, leader: String = "a", arguments: [String] = []) throws {
+    /// A cluster at rest of so many members, led by a or by another one. `window` is the most that a has on its way through the log.
+    init(members: Int = 3, leader: String = "a", arguments: [String] = [], window: Int? = nil) throws {
         let names = ["a", "b", "c"].prefix(members)
         let cluster = names.enumerated().map { "\($1)=http://127.0.0.1:\($0 + 1)" }.joined(separator: ",")
         let all = try names.enumerated().map { index, name in
@@ -61,6 +61,10 @@ final class LoopTranscript {
         }
         own = all[0]
         others = Array(all.dropFirst())
+        if let window {
+            (own.loop.pace.minimumWindow, own.loop.pace.uncommittedBytes) = (window, window / 8)
+            own.loop.requests = RequestQueue(pace: own.loop.pace)
+        }
         now = own.now
         own.actsUnasked = true
         (loop, work) = (own.loop, own.work)

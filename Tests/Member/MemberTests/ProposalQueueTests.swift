@@ -213,7 +213,7 @@ import Testing
             sent.append(queue.batchBytes)
             queue.launch(now: now)
             now += latency
-            _ = queue.expire(now: now)
+            _ = queue.expire(now: now, timeout: 0)
             for flight in queue.launched { queue.land(flight, now: now) }
         }
         #expect(sent.suffix(10).count { $0 < 10_000_000 } <= 2, "\(sent)")
@@ -255,6 +255,43 @@ import Testing
         }
         let allowed = Int64(3 * sync / 2)...4 * time(1 << 20)
         #expect(batches.suffix(12).allSatisfy(allowed.contains), "\(batches)")
+    }
+
+    /// Small writes have waited for one slow sync, and a flood follows on a link that carries a mebibyte in 40 ms.
+    @Test(arguments: [300, 3_000, 30_000] as [Int64], [ProposalWindow.Log.own, .peer])
+    func aHiccupDoesNotLetAFloodFillTheLink(hiccup: Int64, log: ProposalWindow.Log) {
+        var window = ProposalWindow(.init(minimum: 1 << 20, maximum: 256 << 20))
+        var now: Int64 = 0
+        func write(_ bytes: Int, sync: Int64) -> Int64 {
+            let latency = sync + Int64(40 * bytes >> 20)
+            now += latency
+            window.noteWrite(of: log, bytes: 0, milliseconds: sync)
+            window.noteLatency(latency, bytes: bytes, isLight: bytes <= 1 << 20, now: now)
+            return latency
+        }
+        for sync in [5, 5, hiccup] { _ = write(100, sync: sync) }
+        let latencies = (0..<10).map { _ in write(window.size, sync: 5) }
+        #expect(latencies.allSatisfy { $0 < 400 }, "\(latencies)")
+    }
+
+    /// Forwarded entries of a window each, at a leader that commits one in each second until its log stands still.
+    @Test func entriesTimeOutOnlyInALaneThatStandsStill() {
+        var queue = ProposalQueue(.init(minimum: 1_000, maximum: 1_000))
+        for key in 0..<20 {
+            let data = Requests.put("k\(key)", String(repeating: "v", count: 900))
+            queue.add(.init(id: nil, data: data, lane: .large, deadline: 7, stamp: 0), from: .init())
+        }
+        var expired: [Int64: Int] = [:]
+        for second in Int64(1)...30 {
+            if second <= 12 {
+                queue.launch(now: second)
+                for flight in queue.launched { queue.land(flight, now: nil) }
+                queue.fill()
+            }
+            let count = queue.expire(now: second, timeout: 7)
+            if count > 0 { expired[second] = count }
+        }
+        #expect(expired == [19: 8])
     }
 
     @Test func oneHiccupOfSeveralPeersIsOneWrite() {

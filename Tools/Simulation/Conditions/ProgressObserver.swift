@@ -143,7 +143,8 @@ final class ProgressObserver {
         world.recorder.note(.failed, process.machine.number, 0, 0, 0, "\(error)")
         // Or it is lost with that leader.
         if metFailover { return }
-        let allowed = bound + mark.heldUp - start.heldUp
+        // However long a flood is, it moves, and so a large write has no more cause to time out than a small one.
+        let allowed = (demand == .largeWrite ? bounds.smallWrite(backlog) : bound) + mark.heldUp - start.heldUp
         world.recorder.check(
             Self.timeouts.contains(error) && allowed >= process.core.settings.requestTimeout * 1_000,
             "\(demand.rawValue) \(place()) has failed after \(now - start.time) µs, and may take \(allowed) µs: \(error)"

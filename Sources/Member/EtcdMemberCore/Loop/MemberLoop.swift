@@ -375,7 +375,7 @@ package final class MemberLoop {
         renewals.rounds.begin(core, now: now)
         core.tick()
         requests.askForReceiptAgain(core)
-        let forwarded = requests.expireQueued(now: now)
+        let forwarded = requests.expireQueued(now: now, timeout: core.settings.requestTimeout)
         if forwarded > 0 { note(.forwardedProposalsExpired(forwarded)) }
     }
 

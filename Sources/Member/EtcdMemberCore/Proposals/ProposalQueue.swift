@@ -54,6 +54,9 @@ struct ProposalQueue {
         var forwarded = 0
         /// The arrival of the oldest.
         var oldest = Int.max
+        /// Whether one has had its turn since the last tick, and until when that keeps the others from timing out.
+        var hasMoved = false
+        var deadline = Int64.min
     }
 
     /// What limits proposals besides the window.
@@ -139,6 +142,7 @@ struct ProposalQueue {
                 ignoringRoom || fits(waiting.item, arrival: lines[lane].oldest)
             {
                 lines[lane].queue.removeNext()
+                lines[lane].hasMoved = true
                 noteLeft(waiting)
                 join(waiting.item)
             }
@@ -214,10 +218,15 @@ struct ProposalQueue {
         window.noteLatency(now - flight.sentAt, bytes: probe.bytes, isLight: probe.isLight, now: now)
     }
 
-    /// Takes out what has timed out, and returns how many of those were other members'.
-    mutating func expire(now: Int64) -> Int {
-        var forwarded = removeFromBatch { now >= $0.deadline }.count { $0.id == nil }
-        for lane in lines.indices {
+    /// Takes out what has timed out, and returns how many of those were other members'. Nothing does in a lane that has moved
+    /// within `timeout`.
+    mutating func expire(now: Int64, timeout: Int64) -> Int {
+        for lane in lines.indices where exchange(&lines[lane].hasMoved, with: false) {
+            lines[lane].deadline = now + timeout
+        }
+        let isStill = lines.map { now >= $0.deadline }
+        var forwarded = removeFromBatch { isStill[$0.lane.rawValue] && now >= $0.deadline }.count { $0.id == nil }
+        for lane in lines.indices where isStill[lane] {
             while let waiting = lines[lane].queue.oldest, now >= waiting.item.deadline {
                 lines[lane].queue.removeOldest()
                 noteLeft(waiting)

@@ -9,6 +9,8 @@ struct RequestQueue {
         var origin: Int
         var ticket: UInt32
         var kind: RaftRequestView.Kind
+        /// When it was accepted, by the loop's clock.
+        var start: Int64
         var deadline: Int64
         var arrival: Int64
         var proposed: Int64
@@ -32,6 +34,8 @@ struct RequestQueue {
     private var proposed: [UInt64: Waiter] = [:]
     /// Those whose callers have given up since the last tick. One search of the queue serves them all.
     private var cancelled: Set<UInt64> = []
+    /// The earliest of those that were applied since the last tick.
+    private var earliestApplied: (start: Int64, at: Int64)?
     /// Requests that the quota refuses. They are answered once the cluster-wide NOSPACE alarm is raised: a client that
     /// asks for the alarms after its refusal finds it, as it does with etcd.
     private var refusedForSpace: [Waiter] = []
@@ -124,7 +128,7 @@ struct RequestQueue {
             for id in batch.cancelled { cancelled.insert(id) }
             for proposal in batch.proposals {
                 let waiter = Waiter(
-                    origin: batch.origin, ticket: proposal.ticket, kind: proposal.kind, deadline: deadline,
+                    origin: batch.origin, ticket: proposal.ticket, kind: proposal.kind, start: now, deadline: deadline,
                     arrival: batch.arrival, proposed: stamp)
                 if count + elsewhere >= pace.maximumWaiting {
                     waiter.answer(.failure(.tooManyRequests), &answers)
@@ -280,6 +284,7 @@ struct RequestQueue {
         for outcome in output.outcomes {
             guard let waiter = proposed.removeValue(forKey: outcome.requestID) else { continue }
             if let flight = waiter.flight { land(flight, now: now) }
+            if waiter.start <= earliestApplied?.start ?? .max { earliestApplied = (waiter.start, now) }
             switch outcome.reply {
             case .message(let message), .whenCompacted(_, let message): waiter.answer(.success(message), &answers)
             case .failure(let error): waiter.answer(.failure(error), &answers)
@@ -305,10 +310,14 @@ struct RequestQueue {
     }
 
     /// Takes what has timed out from the queue, and returns how many of those were forwarded. It does not touch the state machine.
-    mutating func expireQueued(now: Int64) -> Int { queue.expire(now: now) }
+    mutating func expireQueued(now: Int64, timeout: Int64) -> Int { queue.expire(now: now, timeout: timeout) }
 
     /// Fails the requests that have timed out, or were cancelled before Raft got them, and returns how many.
+    ///
+    /// The timeout is for a request that is lost or a log that stands still. One that only waits its turn is neither, so its time
+    /// begins anew whenever an earlier one is applied.
     mutating func expire(_ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers) -> Int {
+        if let (start, time) = earliestApplied.take() { postpone(from: start, to: time + core.settings.requestTimeout) }
         if !cancelled.isEmpty {
             for id in queue.withdraw(exchange(&cancelled, with: [])) { proposed[id]?.deadline = now }
         }
@@ -316,13 +325,23 @@ struct RequestQueue {
         for (id, waiter) in proposed where now >= waiter.deadline { expired.append((id, waiter)) }
         // In the order of their ids, so that a run can be repeated.
         expired.sort { $0.id < $1.id }
+        if !expired.isEmpty { _ = queue.withdraw(Set(expired.map(\.id))) }
         for (id, waiter) in expired {
             proposed[id] = nil
             if let flight = waiter.flight { land(flight, now: nil) }
-            let start = waiter.deadline - core.settings.requestTimeout
-            waiter.answer(.failure(core.timeoutError(ofRequestFrom: start)), &answers)
+            waiter.answer(.failure(core.timeoutError(ofRequestFrom: waiter.start)), &answers)
         }
         return expired.count
+    }
+
+    private mutating func postpone(from start: Int64, to deadline: Int64) {
+        // A loop over `indices` would copy the table.
+        var place = proposed.startIndex
+        while place != proposed.endIndex {
+            let waiter = proposed.values[place]
+            if waiter.start >= start { proposed.values[place].deadline = max(waiter.deadline, deadline) }
+            proposed.formIndex(after: &place)
+        }
     }
 
     /// The member stops.
