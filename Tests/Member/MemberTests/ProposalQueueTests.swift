@@ -274,24 +274,26 @@ import Testing
         #expect(latencies.allSatisfy { $0 < 400 }, "\(latencies)")
     }
 
-    /// Forwarded entries of a window each, at a leader that commits one in each second until its log stands still.
-    @Test func entriesTimeOutOnlyInALaneThatStandsStill() {
+    /// Forwarded entries of a window each, at a leader that commits one in each second until its log stands still. A change of
+    /// members or of the leader sends all that waits `atOnce`, and then no entry leaves the queue for a long time.
+    @Test(arguments: [1, 15])
+    func entriesTimeOutOnlyInALaneThatStandsStill(atOnce: Int) {
         var queue = ProposalQueue(.init(minimum: 1_000, maximum: 1_000))
         for key in 0..<20 {
             let data = Requests.put("k\(key)", String(repeating: "v", count: 900))
             queue.add(.init(id: nil, data: data, lane: .large, deadline: 7, stamp: 0), from: .init())
+            if key < atOnce { queue.fill(ignoringRoom: true) }
         }
-        var expired: [Int64: Int] = [:]
-        for second in Int64(1)...30 {
-            if second <= 12 {
-                queue.launch(now: second)
-                for flight in queue.launched { queue.land(flight, now: nil) }
-                queue.fill()
-            }
+        var (expired, flying) = ([Int64: Int](), [ProposalQueue.Flight]())
+        for second in Int64(0)...30 {
+            if (1...12).contains(second) { queue.land(flying.removeFirst(), now: second) }
+            queue.fill()
+            queue.launch(now: second)
+            flying += queue.launched
             let count = queue.expire(now: second, timeout: 7)
             if count > 0 { expired[second] = count }
         }
-        #expect(expired == [19: 8])
+        #expect(expired == [19: 20 - max(13, atOnce)])
     }
 
     @Test func oneHiccupOfSeveralPeersIsOneWrite() {

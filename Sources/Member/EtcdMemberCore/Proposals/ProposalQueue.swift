@@ -54,9 +54,6 @@ struct ProposalQueue {
         var forwarded = 0
         /// The arrival of the oldest.
         var oldest = Int.max
-        /// Whether one has had its turn since the last tick, and until when that keeps the others from timing out.
-        var hasMoved = false
-        var deadline = Int64.min
     }
 
     /// What limits proposals besides the window.
@@ -97,6 +94,8 @@ struct ProposalQueue {
     private(set) var queuedBytes = 0
     /// By lane, the bytes of the batch and of the flights.
     private var taken = SIMD3<Int>()
+    /// By lane, when a flight last arrived.
+    private var movedAt = SIMD3<Int64>(repeating: .min)
     /// The bytes that a quorum has committed and this leader has yet to apply. They take no room in the log any more, but they are on
     /// their way into the backend.
     var unapplied = 0
@@ -142,7 +141,6 @@ struct ProposalQueue {
                 ignoringRoom || fits(waiting.item, arrival: lines[lane].oldest)
             {
                 lines[lane].queue.removeNext()
-                lines[lane].hasMoved = true
                 noteLeft(waiting)
                 join(waiting.item)
             }
@@ -214,17 +212,16 @@ struct ProposalQueue {
     mutating func land(_ flight: Flight, now: Int64?) {
         taken &-= flight.bytes
         invariant(taken.min() >= 0, "a flight has landed twice")
-        guard let now, let probe = flight.probe else { return }
+        guard let now else { return }
+        for lane in movedAt.indices where flight.bytes[lane] > 0 { movedAt[lane] = now }
+        guard let probe = flight.probe else { return }
         window.noteLatency(now - flight.sentAt, bytes: probe.bytes, isLight: probe.isLight, now: now)
     }
 
     /// Takes out what has timed out, and returns how many of those were other members'. Nothing does in a lane that has moved
     /// within `timeout`.
     mutating func expire(now: Int64, timeout: Int64) -> Int {
-        for lane in lines.indices where exchange(&lines[lane].hasMoved, with: false) {
-            lines[lane].deadline = now + timeout
-        }
-        let isStill = lines.map { now >= $0.deadline }
+        let isStill = movedAt .<= now - timeout
         var forwarded = removeFromBatch { isStill[$0.lane.rawValue] && now >= $0.deadline }.count { $0.id == nil }
         for lane in lines.indices where isStill[lane] {
             while let waiting = lines[lane].queue.oldest, now >= waiting.item.deadline {
