@@ -26,6 +26,10 @@ TOOLS = Path(settings.UNDER_TEST).parent
     ("slow reverse lookups", "*.peers.test"),
     ("no reverse lookups", "peer.test"),
     ("later lines of the hosts file", "*.peers.test"),
+    ("a final dot in the hosts file", "peer.test"),
+    ("a search domain that is refused", "peer"),
+    ("a search domain that is silent", "peer"),
+    ("a pod behind a dead name server", "peer.test"),
 ])
 def test_peers_find_each_other_by_names(directory, case, name):
     authority = Authority(directory / "certificates")

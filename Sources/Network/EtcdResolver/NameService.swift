@@ -15,21 +15,49 @@ package enum NameService {
     /// Every address of `name`, in the system's order. `localhost` is this machine (RFC 6761), even where no file says so: a new
     /// Debian and a container without an engine have no `/etc/hosts`.
     package static func addresses(of name: String) throws(Failure) -> [NumericHost] {
-        var hints = addrinfo()
-        hints.ai_protocol = Int32(IPPROTO_TCP)
-        var list: UnsafeMutablePointer<addrinfo>?
-        let status = getaddrinfo(name, nil, &hints, &list)
-        guard status == 0, let first = list else {
-            if name == "localhost" { return try addresses(of: "127.0.0.1") }
-            throw Failure(description: String(cString: gai_strerror(status)))
-        }
-        defer { freeaddrinfo(first) }
-        let found = sequence(first: first) { $0.pointee.ai_next }.compactMap { NumericHost($0.pointee) }
         let listed = HostsFile.read().addresses(of: name)
+        let found: [NumericHost]
+        do {
+            found = try searching(name, systemAddresses)
+        } catch {
+            // To the system, a name with a final dot is another than one without.
+            if listed.isEmpty, name == "localhost" { return try systemAddresses(of: "127.0.0.1") }
+            guard !listed.isEmpty else { throw error }
+            found = []
+        }
         // Otherwise the system asks a name server before the file.
         let isFromFile = found.allSatisfy(listed.contains)
         var seen: Set<NumericHost> = []
         return (isFromFile ? found + listed : found).filter { seen.insert($0).inserted }
+    }
+
+    private static func systemAddresses(of name: String) throws(Failure) -> [NumericHost] {
+        var hints = addrinfo()
+        hints.ai_protocol = Int32(IPPROTO_TCP)
+        var list: UnsafeMutablePointer<addrinfo>?
+        let status = getaddrinfo(name, nil, &hints, &list)
+        guard status == 0, let first = list else { throw Failure(description: String(cString: gai_strerror(status))) }
+        defer { freeaddrinfo(first) }
+        return sequence(first: first) { $0.pointee.ai_next }.compactMap { NumericHost($0.pointee) }
+    }
+
+    /// The C library gives up the search domains at one whose server refuses or is silent, and does not say so. Go goes on, so after
+    /// a failure those beyond the first are asked one by one.
+    private static func searching<Found>(
+        _ name: String, _ lookup: (String) throws(Failure) -> Found
+    ) throws(Failure) -> Found {
+        do {
+            return try lookup(name)
+        } catch {
+            var (place, domain) = (Int32(1), [CChar](repeating: 0, count: Int(NS_MAXDNAME)))
+            while !name.hasSuffix("."), resolver_search_domain(place, &domain, Int32(domain.count)) != 0 {
+                let labels = domain.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
+                let whole = "\(name).\(String(decoding: labels, as: UTF8.self))"
+                if let found = try? lookup(whole.hasSuffix(".") ? whole : whole + ".") { return found }
+                place += 1
+            }
+            throw error
+        }
     }
 
     /// Every name that `address` resolves back to. The C library gives only the first PTR record, and a pod has one for each
@@ -42,10 +70,12 @@ package enum NameService {
 
     /// The name servers' response.
     static func query(_ name: String, _ type: DNSAnswer.RecordType) throws(Failure) -> [UInt8] {
-        var response = [UInt8](repeating: 0, count: responseBytes)
-        let length = resolver_query(name, Int32(type.rawValue), &response, Int32(response.count))
-        guard length >= 0 else { throw Failure(description: String(cString: hstrerror(-length))) }
-        return Array(response[..<Int(length)])
+        try searching(name) { name throws(Failure) in
+            var response = [UInt8](repeating: 0, count: responseBytes)
+            let length = resolver_query(name, Int32(type.rawValue), &response, Int32(response.count))
+            guard length >= 0 else { throw Failure(description: String(cString: hstrerror(-length))) }
+            return Array(response[..<Int(length)])
+        }
     }
 
     /// Runs `lookup` where it holds up nobody else: a serial queue gets a thread of its own, however many others are blocked.

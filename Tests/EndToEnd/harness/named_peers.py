@@ -18,6 +18,12 @@ CASE, DIRECTORY, BINARY, HOST, CERTIFICATE, KEY, AUTHORITY = sys.argv[1:]
 ADDRESS, POINTER = 1, 12
 # Nothing listens at the first address, and the first name of the second is not in the certificate.
 HOSTS = f"127.0.0.9 {HOST}\n127.0.0.1 localhost\n127.0.0.1 {HOST}\n" if "hosts file" in CASE else ""
+if CASE == "a final dot in the hosts file":
+    HOSTS = f"127.0.0.1 {HOST}.\n"
+SEARCH = "search dead.test good.test\noptions timeout:1 attempts:1\n" if "search domain" in CASE else ""
+# It takes longer than a request of `etcdctl member run` usually may.
+DEAD_FIRST = "nameserver 127.0.0.2\noptions timeout:4\n" if "dead name server" in CASE else ""
+REFUSED, NO_SUCH_NAME = 5, 3
 
 
 class NameServer(socketserver.BaseRequestHandler):
@@ -29,6 +35,12 @@ class NameServer(socketserver.BaseRequestHandler):
             return
         if kind == POINTER and CASE == "slow reverse lookups":
             time.sleep(3)
+        if SEARCH and kind != POINTER and encoded("good.test") not in query:
+            is_dead = encoded("dead.test") in query
+            if not (is_dead and "silent" in CASE):
+                head = query[:2] + struct.pack(">HHHHH", 0x8580 | (REFUSED if is_dead else NO_SUCH_NAME), 1, 0, 0, 0)
+                socket.sendto(head + query[12:end], self.client_address)
+            return
         known = {ADDRESS: [bytes([127, 0, 0, 1])], POINTER: [encoded("m.clients.test"), encoded(HOST)]}
         records = [] if HOSTS else known.get(kind, [])
         answers = b"".join(struct.pack(">HHHIH", 0xC00C, kind, 1, 5, len(record)) + record for record in records)
@@ -39,23 +51,38 @@ class NameServer(socketserver.BaseRequestHandler):
 def main() -> int:
     directory = Path(DIRECTORY)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    for name, text in {"resolv.conf": "nameserver 127.0.0.1\n", "hosts": HOSTS}.items():
+    for name, text in {"resolv.conf": DEAD_FIRST + "nameserver 127.0.0.1\n" + SEARCH, "hosts": HOSTS}.items():
         (directory / name).write_text(text)
         subprocess.run(["mount", "--bind", str(directory / name), f"/etc/{name}"], check=True)
     socketserver.ThreadingUDPServer.daemon_threads = True
     threading.Thread(target=socketserver.ThreadingUDPServer(("127.0.0.1", 53), NameServer).serve_forever, daemon=True).start()
+    if DEAD_FIRST:
+        with socketserver.UDPServer(("127.0.0.2", 53), NameServer):
+            return exit_code([founder(directory)])
     peers = [f"https://{HOST}:{port}" for port in PEER_PORTS]
-    processes = [subprocess.Popen([
+    return exit_code([subprocess.Popen([
         BINARY, f"--name=m{number}", f"--data-dir={directory}/m{number}", "--log-level=warn",
         f"--listen-client-urls=http://127.0.0.1:{port}", f"--advertise-client-urls=http://127.0.0.1:{port}",
         f"--listen-peer-urls=https://127.0.0.1:{PEER_PORTS[number]}", f"--initial-advertise-peer-urls={peers[number]}",
         "--initial-cluster=" + ",".join(f"m{one}={url}" for one, url in enumerate(peers)), "--peer-client-cert-auth",
         f"--peer-cert-file={CERTIFICATE}", f"--peer-key-file={KEY}", f"--peer-trusted-ca-file={AUTHORITY}",
-    ]) for number, port in enumerate(CLIENT_PORTS)]
+    ]) for number, port in enumerate(CLIENT_PORTS)])
+
+
+def founder(directory: Path) -> subprocess.Popen[bytes]:
+    """A pod that begins a cluster once it has found itself by its name."""
+    client, peer = (f"http://127.0.0.1:{ports[0]}" for ports in (CLIENT_PORTS, PEER_PORTS))
+    variables = {"ETCD_NAME": "m0", "ETCD_DATA_DIR": f"{directory}/m0", "ETCD_LISTEN_CLIENT_URLS": client,
+                 "ETCD_ADVERTISE_CLIENT_URLS": client, "ETCD_LISTEN_PEER_URLS": peer, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
+    ctl = [Path(BINARY).with_name("etcdctl"), f"--endpoints=http://{HOST}:{CLIENT_PORTS[0]}"]
+    return subprocess.Popen([*ctl, "member", "run", "--bootstrap-expect=1"], env=variables)
+
+
+def exit_code(processes: list[subprocess.Popen[bytes]]) -> int:
     try:
         end = time.monotonic() + 60
         while time.monotonic() < end and all(process.poll() is None for process in processes):
-            if all(is_healthy(number, []) for number in range(3)):
+            if all(is_healthy(number, []) for number in range(len(processes))):
                 return 0
             time.sleep(0.1)
         return 1
