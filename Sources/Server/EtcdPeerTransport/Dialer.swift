@@ -17,6 +17,8 @@ package struct Dialer {
     let localAddress: String?
     /// For the TLS handshake, if that is to have another time than `timeout`.
     package var handshakeTimeout: TimeAmount?
+    /// Whether `timeout` begins after the lookup of a name, for requests: they have their own, and may get no second attempt.
+    var awaitsLookup = false
 
     package init(loop: any EventLoop, names: HostNames, timeout: TimeAmount, tls: TLSDialler?, localAddress: String?) {
         self.loop = loop
@@ -65,13 +67,13 @@ package struct Dialer {
         for (option, value) in TCPKeepalive.options() {
             _ = bootstrap.channelOption(.tcpOption(NIOBSDSocket.Option(rawValue: option)), value: .init(value))
         }
-        guard let localAddress else { return names.connect(bootstrap, host: url.host, port: url.port) }
         do {
-            let address = try SocketAddress(ipAddress: localAddress, port: 0)
-            return names.connect(bootstrap.bind(to: address), host: url.host, port: url.port)
+            if let localAddress { _ = bootstrap.bind(to: try SocketAddress(ipAddress: localAddress, port: 0)) }
         } catch {
             return loop.makeFailedFuture(error)
         }
+        guard awaitsLookup else { return names.connect(bootstrap, host: url.host, port: url.port) }
+        return names.connectAfterLookup(bootstrap, host: url.host, port: url.port)
     }
 
     /// Whether `error` says that nothing listens at any address of the host.

@@ -147,6 +147,12 @@ final class Peer {
             metadata: ["peer-id": .string(Identity.text(id)), "remote-peer-urls": core.urls(of: id)])
     }
 
+    /// The streams say whether the peer is there, if they are open: a post may still have gone to its former address, and nothing would
+    /// make it active again.
+    func failedToPost(_ what: String, _ reason: any Error) {
+        if !(appends.isOpen && messages.isOpen) { deactivate(what, reason) }
+    }
+
     func deactivate(_ what: String, _ reason: any Error) {
         guard status.activeSince != nil else { return }
         status.activeSince = nil

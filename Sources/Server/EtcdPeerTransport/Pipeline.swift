@@ -90,7 +90,7 @@ final class Pipeline {
             } catch {
                 picker.unreachable(url)
                 if PostAnswer.saysRemoved(result) { core.reportRemoval() }
-                peer?.deactivate("write \(message.type) by pipeline", error)
+                peer?.failedToPost("write \(message.type) by pipeline", error)
                 peer?.complain(error)
                 lost(message, error)
             }

@@ -221,7 +221,7 @@ final class TransportCore: @unchecked Sendable {
             }
             senders[ObjectIdentifier(sender)] = nil
             if let error {
-                peers[id]?.deactivate("post a snapshot", error)
+                peers[id]?.failedToPost("post a snapshot", error)
                 peers[id]?.lost()
             } else {
                 peers[id]?.activate()
@@ -427,6 +427,8 @@ final class TransportCore: @unchecked Sendable {
         } catch {
             return failed(TransportError.url(error.description))
         }
+        var dialer = dialer
+        dialer.awaitsLookup = true
         let pool = requests[url] ?? RequestPool(url, dialer: dialer, limit: max(1, settings.connectionLimit / 2))
         requests[url] = pool
         var headers = HTTPHeaders(to: url)

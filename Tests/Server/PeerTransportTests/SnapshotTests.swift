@@ -68,6 +68,22 @@ private func snapshotMessage(from: UInt64 = 1, to: UInt64 = 2, index: UInt64 = 7
         try await two.stop()
     }
 
+    @Test("A post to an address that a member has left does not make it inactive while its streams are open")
+    func formerAddress() async throws {
+        let (one, two) = try await pair()
+        let gone = try await Node(3)
+        try await gone.stop()
+        let since = try #require(one.transport.activeSince(2))
+        one.transport.setPeer(2, urls: [gone.url])
+        let backend = try makeBackend(in: one.directory, megabytes: 1)
+        one.transport.sendSnapshot(snapshotMessage(), try backend.snapshot())
+        try await one.log.wait("the failure is reported") { $0.snapshots.contains { !$0.succeeded } }
+        #expect(one.transport.activeSince(2) == since)
+        backend.close()
+        try await one.stop()
+        try await two.stop()
+    }
+
     @Test("A snapshot to a member that is not there, or not known, is reported as failed")
     func nobodyThere() async throws {
         let one = try await Node(1)
