@@ -257,10 +257,37 @@ def test_settings_that_would_do_harm_are_refused(setting, complaint):
     ([], {"ETCD_WAL_DIR": "without-log/member/snap/db"}, "directory")])
 def test_a_member_that_may_have_data_does_not_say_that_it_is_empty(directory, flags, variables, complaint):
     (directory / "without-log/member/snap").mkdir(parents=True)
-    (directory / "without-log/member/snap/db").touch()
+    (directory / "without-log/member/snap/db").write_bytes(b"unreadable" * 10_000)
     client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     usual = {"ETCD_NAME": "a", "ETCD_DATA_DIR": "data", "ETCD_LISTEN_CLIENT_URLS": client,
              "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
     done = subprocess.run([settings.ETCDCTL_UNDER_TEST, f"--endpoints={client}", "member", "run", *flags], cwd=directory,
                           env=usual | variables, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode != 0 and complaint in done.stderr
+
+
+@pytest.mark.parametrize("applied", ["no file content", "nothing", "entries"])
+def test_a_database_without_a_log_counts_once_it_has_applied_something(member_with, directory, applied):
+    """A first start makes `db` before the log, and may be killed in between."""
+    path = directory / "run/member/snap/db"
+    path.parent.mkdir(parents=True)
+    member = member_with(settings.UNDER_TEST)
+    if applied == "entries":
+        member.start().stop()
+    elif applied == "nothing":
+        (directory / "no-directory").touch()
+        blocked = subprocess.run(
+            [*member.command(), f"--wal-dir={directory}/no-directory"], capture_output=True, timeout=60, check=False)
+        assert blocked.returncode != 0
+    path.write_bytes(b"" if applied == "no file content" else (member.data_dir / "member/snap/db").read_bytes())
+    client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+    variables = {"ETCD_NAME": "a", "ETCD_DATA_DIR": str(directory / "run"), "ETCD_LISTEN_CLIENT_URLS": client,
+                 "ETCD_ADVERTISE_CLIENT_URLS": client, "ETCD_LISTEN_PEER_URLS": peer, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
+    ctl = [settings.ETCDCTL_UNDER_TEST, f"--endpoints={client}"]
+    with subprocess.Popen([*ctl, "member", "run", "--bootstrap-expect=1"], env=variables, stderr=subprocess.DEVNULL) as process:
+        try:
+            wait_until(lambda: process.poll() is not None or subprocess.run(
+                [*ctl, "put", "a", "1"], capture_output=True, check=False).returncode == 0, "its end or a put")
+            assert (process.poll() is not None) == (applied == "entries")
+        finally:
+            process.kill()

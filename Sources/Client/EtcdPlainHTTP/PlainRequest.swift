@@ -15,6 +15,8 @@ package struct PlainRequest: Sendable {
     package var body: [UInt8] = []
     /// The timeout for the response; nil for none.
     package var timeout: Duration? = .seconds(5)
+    /// The timeout for the lookup of the host's name and the connection.
+    package var connectTimeout = Duration.seconds(5)
 
     /// There was no connection or no TLS handshake, so nothing was sent.
     package struct NotSent: Error, CustomStringConvertible {
@@ -32,7 +34,8 @@ package struct PlainRequest: Sendable {
         let securing = try await securing(tls)
         let connection: HTTPConnection
         do {
-            connection = try await HTTPRoute(to: address, tls: securing).connect(timeout: .seconds(5)).get()
+            connection = try await HTTPRoute(to: address, tls: securing).connect(timeout: TimeAmount(connectTimeout))
+                .get()
         } catch {
             throw NotSent(cause: error)
         }

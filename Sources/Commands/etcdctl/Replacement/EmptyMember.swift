@@ -1,7 +1,5 @@
-import EtcdClient
 import EtcdCommandLine
 import EtcdMembership
-import EtcdPlainHTTP
 import EtcdSockets
 import EtcdTLS
 import NIOCore
@@ -36,10 +34,7 @@ enum EmptyMember {
 
     /// What the member at `url` says, if it is empty.
     static func statement(at url: String, _ calls: MemberCalls) async -> String? {
-        let response = await MemberCalls.observing(within: calls.timeout) {
-            [tls = calls.connection.configuration.tls] in
-            try await PlainRequest(endpoint: try Etcd.Endpoint(url), path: path).send(tls: tls)
-        }
+        let response = await MemberCalls.observing(within: calls.timeout) { try await calls.get(path, at: url) }
         return response.value.flatMap { $0.status == 200 ? String(decoding: $0.body, as: UTF8.self) : nil }
     }
 

@@ -1,3 +1,4 @@
+import EtcdBackend
 import EtcdCommandLine
 import EtcdDisk
 import EtcdMembership
@@ -64,8 +65,15 @@ enum MemberRun {
             }
         }
 
+        /// As for the server, one that has applied nothing does not count: a first start makes it before the log.
         var hasDatabase: Bool {
-            get throws { try Self.names(in: memberDirectory + "/snap").contains("db") }
+            get throws {
+                guard try Self.names(in: memberDirectory + "/snap").contains("db") else { return false }
+                let (disk, path) = (POSIXDisk(), memberDirectory + "/snap/db")
+                let file = try disk.open(path, .read)
+                defer { file.close() }
+                return try file.size() > 0 && (try? Backend.consistentIndex(in: path, on: disk)) != 0
+            }
         }
 
         /// A directory that cannot be read is not an empty one.
@@ -130,7 +138,7 @@ enum MemberRun {
     private static func wait(
         _ wish: Replacement.Wish, _ founding: Founding, mayFound: Bool, _ connection: Connection
     ) async throws -> [(String, String)] {
-        let surveyor = try Surveyor(connection)
+        var surveyor = try Surveyor(connection)
         let began = ContinuousClock.now
         var (founding, replacement, said) = (founding, Replacement(wish), "")
         func say(_ text: String) {
@@ -138,8 +146,11 @@ enum MemberRun {
             said = text
         }
         while true {
-            let statements = await surveyor.each(founding.endpoints) {
-                await EmptyMember.statement(at: $0, surveyor.calls)
+            let lookup = await surveyor.lookupTime()
+            // Lookups may take half of a request's time.
+            if lookup * 2 > surveyor.calls.timeout { surveyor = try Surveyor(connection, lookup: lookup * 2) }
+            let statements = await surveyor.each(founding.endpoints) { [calls = surveyor.calls] in
+                await EmptyMember.statement(at: $0, calls)
             }
             switch founding.next(statements) {
             case .found where mayFound:

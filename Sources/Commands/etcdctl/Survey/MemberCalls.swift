@@ -16,12 +16,15 @@ final class MemberCalls: Sendable {
 
     let connection: Connection
     let timeout: Duration
+    /// What resolving a name adds to `timeout` and to that of connecting.
+    private let lookup: Duration
     /// Kept, so that a member costs one connection and one login.
     private let clients = Mutex<[Key: Etcd]>([:])
 
-    init(_ connection: Connection, timeout: Duration) {
+    init(_ connection: Connection, timeout: Duration, lookup: Duration = .zero) {
         self.connection = connection
-        self.timeout = timeout
+        self.timeout = timeout + lookup
+        self.lookup = lookup
     }
 
     func isSecure(_ url: String) -> Bool {
@@ -157,10 +160,17 @@ final class MemberCalls: Sendable {
         }
     }
 
+    /// A plain request, for a caller that is ``observing(within:_:)`` it.
+    func get(_ path: String, at url: String) async throws -> PlainRequest.Reply {
+        var request = PlainRequest(endpoint: try Etcd.Endpoint(url), path: path)
+        (request.connectTimeout, request.timeout) = (timeout, nil)
+        return try await request.send(tls: connection.configuration.tls)
+    }
+
     func metrics(_ url: String) async -> Observed<MemberMetrics> {
-        await Self.observing(within: timeout) { [tls = connection.configuration.tls] in
+        await Self.observing(within: timeout) { [self] in
             let sent = CurrentTime.unixSeconds
-            let response = try await PlainRequest(endpoint: try Etcd.Endpoint(url), path: "/metrics").send(tls: tls)
+            let response = try await get("/metrics", at: url)
             let received = CurrentTime.unixSeconds
             guard response.status == 200 else { throw Obstacle(.refusal, "HTTP status \(response.status)") }
             guard var metrics = MemberMetrics(text: response.body) else {
@@ -172,8 +182,8 @@ final class MemberCalls: Sendable {
     }
 
     func standing(_ url: String) async -> MemberStanding? {
-        await Self.observing(within: timeout) { [tls = connection.configuration.tls] in
-            try await PlainRequest(endpoint: try Etcd.Endpoint(url), path: MemberStanding.path).send(tls: tls).body
+        await Self.observing(within: timeout) { [self] in
+            try await get(MemberStanding.path, at: url).body
         }.value.flatMap(MemberStanding.init(json:))
     }
 
@@ -233,6 +243,7 @@ final class MemberCalls: Sendable {
         }
         if !key.logsIn { (configuration.credentials, configuration.token) = (nil, nil) }
         configuration.endpoints = [try Etcd.Endpoint(key.url)]
+        if configuration.connectTimeout > .zero { configuration.connectTimeout += lookup }
         let etcd = try Etcd(configuration)
         clients.withLock { $0[key] = etcd }
         return etcd

@@ -1,6 +1,7 @@
 import EtcdClient
 import EtcdCommandLine
 import EtcdMessages
+import EtcdResolver
 
 /// Gathers ``ClusterFacts``. It asks all endpoints at once, so members that are frozen cost one timeout for each step.
 struct Surveyor: Sendable {
@@ -19,12 +20,25 @@ struct Surveyor: Sendable {
     static let metricsFlag = Flag(
         "metrics-urls", nil, [String](), "where members serve /metrics, if not on their client URLs; comma-separated")
 
-    init(_ connection: Connection) throws {
+    /// - Parameter lookup: what resolving a name adds to each request.
+    init(_ connection: Connection, lookup: Duration = .zero) throws {
         let isSet = connection.invocation.has(GlobalFlags.commandTimeout)
-        calls = MemberCalls(connection, timeout: isSet ? try connection.commandTimeout : Self.usualTimeout)
+        calls = MemberCalls(
+            connection, timeout: isSet ? try connection.commandTimeout : Self.usualTimeout, lookup: lookup)
         given = connection.configuration.endpoints.map(\.description)
         metricsURLs = connection.invocation[Self.metricsFlag]
         for url in metricsURLs { _ = try connection.only(url) }
+    }
+
+    /// The longest that one of the given names takes to resolve. A dead name server adds seconds to every lookup.
+    func lookupTime() async -> Duration {
+        let times = await each(calls.connection.configuration.endpoints.map(\.address)) { address -> Duration in
+            guard case .host(let name, _) = address else { return .zero }
+            let start = ContinuousClock.now
+            let found = try? await NameService.result { try NameService.addresses(of: name) }
+            return found == nil ? .zero : .now - start
+        }
+        return times.max() ?? .zero
     }
 
     /// Who the members are, and which of them work.
