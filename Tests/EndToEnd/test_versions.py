@@ -2,8 +2,10 @@
 
 Genuine 3.6 and 3.7 take part where they are there (see harness/settings.py); 3.4 and 3.5 always are."""
 
+import json
 import re
 import subprocess
+import urllib.request
 from contextlib import closing
 from pathlib import Path
 
@@ -138,6 +140,16 @@ def test_a_maximum_below_the_clusters_version_is_reported(cluster_with):
     member.start("--max-cluster-version=3.5")
     wait_until(lambda: "etcdctl downgrade enable 3.5" in member.log(), "the advice")
     assert version(member)["etcdcluster"] == "3.7.0"
+
+
+def test_a_maximum_below_the_clusters_version_does_not_make_etcd_lower_it(cluster_with):
+    cluster = cluster_with("3.5", "3.5", "3.5")
+    wait_until(lambda: all(version(member)["etcdcluster"] == "3.5.0" for member in cluster.members), "the version")
+    member = cluster.followers()[0]
+    member.options["max-cluster-version"] = "3.4"
+    cluster.exchange(member, OURS)
+    with urllib.request.urlopen(f"{member.peer_url}/version", timeout=10) as response:
+        assert json.load(response)["etcdserver"] == "3.5.0"
 
 
 def test_one_of_four_may_be_down_when_a_fifth_is_added(cluster_with):

@@ -14,9 +14,11 @@ extension MemberOverview {
     /// The response of `/version` on the client ports.
     var versions: [UInt8] { versions(server: EtcdVersion.server) }
 
-    /// The same on the peer ports. Every leader, etcd's too, takes the lowest server version there for the cluster's.
+    /// The same on the peer ports. Every leader, etcd's too, takes the lowest server version there for the cluster's. etcd's would
+    /// also lower that.
     var versionsForPeers: [UInt8] {
-        maximumClusterVersion < .server ? versions(server: maximumClusterVersion.description) : versions
+        let held = max(maximumClusterVersion, cluster.version ?? maximumClusterVersion)
+        return held < .server ? versions(server: held.description) : versions
     }
 
     private func versions(server: String) -> [UInt8] {
