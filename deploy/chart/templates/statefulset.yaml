@@ -1,7 +1,7 @@
 {{- $name := .Release.Name }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if and $running (gt (int $running.spec.replicas) (int .Values.members)) }}
-{{- fail "members: the others would stay voters. First remove them with `etcdctl member remove`, and `kubectl scale` the StatefulSet" }}
+{{- fail "members: the others would stay voters. First remove them with `etcdctl member remove`, `kubectl scale` the StatefulSet, and delete their claims" }}
 {{- end }}
 {{- if and (hasPrefix "file:" .Values.backup.url) (not .Values.backup.claim) }}
 {{- fail "backup.claim: a backup in a directory needs a volume" }}
