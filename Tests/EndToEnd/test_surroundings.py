@@ -30,6 +30,7 @@ TOOLS = Path(settings.UNDER_TEST).parent
     ("a search domain that is refused", "peer"),
     ("a search domain that is silent", "peer"),
     ("a pod behind a dead name server", "peer.test"),
+    pytest.param("pods behind a dead name server", "peer.test", marks=pytest.mark.soak),
 ])
 def test_peers_find_each_other_by_names(directory, case, name):
     authority = Authority(directory / "certificates")
@@ -38,7 +39,7 @@ def test_peers_find_each_other_by_names(directory, case, name):
     script = Path(__file__).parent / "harness" / "named_peers.py"
     done = subprocess.run(
         [*namespaces, sys.executable, str(script), case, str(directory), settings.UNDER_TEST, name.replace("*", "m"),
-         shown.cert_file, shown.key_file, authority.cert_file], capture_output=True, text=True, timeout=120, check=False)
+         shown.cert_file, shown.key_file, authority.cert_file], capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

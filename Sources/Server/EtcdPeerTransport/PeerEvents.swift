@@ -47,6 +47,9 @@ package struct PeerRequest: Sendable {
     package var body: [UInt8]
     /// Whether its sender repeats it after a failure, so that it may take a connection that the peer is about to close.
     package var isRetried = false
+    /// Whether its timeout begins only when there is a connection, for a sender that cannot go on without the response. Lookup,
+    /// connect and handshake each end by themselves.
+    package var awaitsConnection = false
 
     /// A request for `target`.
     package init(

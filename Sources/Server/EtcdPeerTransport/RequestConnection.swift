@@ -15,6 +15,8 @@ final class RequestConnection: @unchecked Sendable {
         var timeout: TimeAmount
         /// See ``PeerRequest/isRetried``.
         var isRetried = false
+        /// See ``PeerRequest/awaitsConnection``.
+        var awaitsConnection = false
     }
 
     struct Answer {
@@ -30,7 +32,7 @@ final class RequestConnection: @unchecked Sendable {
     private struct Pending {
         var question: Question
         var completion: Completion
-        var timer: Scheduled<Void>
+        var timer: Scheduled<Void>?
         var sentAt = NIODeadline.now()
         var head: HTTPResponseHead?
         var answeredAt = NIODeadline.now()
@@ -58,8 +60,8 @@ final class RequestConnection: @unchecked Sendable {
     func ask(_ question: Question, at url: ServiceURL, completion: @escaping Completion) {
         invariant(pending == nil, "a connection carries one request at a time")
         if !question.isRetried, .now() - lastSentAt > PeerTimeout.safeReuse { disconnect() }
-        let timer = dialer.loop.scheduleTask(in: question.timeout) { self.fail(TransportError.timedOut) }
-        pending = Pending(question: question, completion: completion, timer: timer)
+        pending = Pending(question: question, completion: completion)
+        if !question.awaitsConnection { beginTimeout(question.timeout) }
         if let channel, channel.isActive, self.url == url { return write(to: channel) }
         connect(to: url) { [self] error in
             if error == nil, let channel { write(to: channel) }
@@ -89,8 +91,13 @@ final class RequestConnection: @unchecked Sendable {
         }
     }
 
+    private func beginTimeout(_ timeout: TimeAmount) {
+        pending?.timer = dialer.loop.scheduleTask(in: timeout) { self.fail(TransportError.timedOut) }
+    }
+
     private func write(to channel: any Channel) {
         guard let question = pending?.question else { return }
+        if question.awaitsConnection { beginTimeout(question.timeout) }
         var headers = question.headers
         if question.body != nil || question.method == .POST {
             headers.replaceOrAdd(name: "Content-Length", value: "\(question.body?.readableBytes ?? 0)")
@@ -142,7 +149,7 @@ final class RequestConnection: @unchecked Sendable {
     private func finish(_ result: Result<Answer, any Error>) {
         guard let finished = pending else { return }
         pending = nil
-        finished.timer.cancel()
+        finished.timer?.cancel()
         finished.completion(result)
     }
 

@@ -115,7 +115,7 @@ final class RequestPool: @unchecked Sendable {
             if !connection.isConnected { forget(connection) }
         }
         idle.removeAll { !$0.isConnected }
-        fail(with: .timedOut) { $0.expiry <= now }
+        fail(with: .timedOut) { $0.expiry <= now && !($0.question.awaitsConnection && connecting > 0) }
     }
 
     func stop() {

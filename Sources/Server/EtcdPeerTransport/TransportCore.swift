@@ -436,7 +436,8 @@ final class TransportCore: @unchecked Sendable {
         let question = RequestConnection.Question(
             method: HTTPMethod(rawValue: request.method), path: request.target, headers: headers,
             body: request.body.isEmpty ? nil : ByteBuffer(bytes: request.body), answerLimit: Self.answerLimit,
-            timeout: timeout + travelTime(to: url), isRetried: request.isRetried)
+            timeout: timeout + travelTime(to: url), isRetried: request.isRetried,
+            awaitsConnection: request.awaitsConnection)
         pool.ask(question) { result in
             switch result {
             case .success(let answer):

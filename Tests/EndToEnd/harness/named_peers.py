@@ -21,8 +21,9 @@ HOSTS = f"127.0.0.9 {HOST}\n127.0.0.1 localhost\n127.0.0.1 {HOST}\n" if "hosts f
 if CASE == "a final dot in the hosts file":
     HOSTS = f"127.0.0.1 {HOST}.\n"
 SEARCH = "search dead.test good.test\noptions timeout:1 attempts:1\n" if "search domain" in CASE else ""
-# It takes longer than a request of `etcdctl member run` usually may.
-DEAD_FIRST = "nameserver 127.0.0.2\noptions timeout:4\n" if "dead name server" in CASE else ""
+# It adds five seconds to each lookup.
+DEAD_FIRST = "nameserver 127.0.0.2\n" if "dead name server" in CASE else ""
+PODS = 2 if CASE.startswith("pods") else 1
 REFUSED, NO_SUCH_NAME = 5, 3
 
 
@@ -58,7 +59,7 @@ def main() -> int:
     threading.Thread(target=socketserver.ThreadingUDPServer(("127.0.0.1", 53), NameServer).serve_forever, daemon=True).start()
     if DEAD_FIRST:
         with socketserver.UDPServer(("127.0.0.2", 53), NameServer):
-            return exit_code([founder(directory)])
+            return exit_code([pod(directory, number, PODS) for number in range(PODS)], seconds=60 * PODS * PODS)
     peers = [f"https://{HOST}:{port}" for port in PEER_PORTS]
     return exit_code([subprocess.Popen([
         BINARY, f"--name=m{number}", f"--data-dir={directory}/m{number}", "--log-level=warn",
@@ -69,18 +70,23 @@ def main() -> int:
     ]) for number, port in enumerate(CLIENT_PORTS)])
 
 
-def founder(directory: Path) -> subprocess.Popen[bytes]:
-    """A pod that begins a cluster once it has found itself by its name."""
-    client, peer = (f"http://127.0.0.1:{ports[0]}" for ports in (CLIENT_PORTS, PEER_PORTS))
-    variables = {"ETCD_NAME": "m0", "ETCD_DATA_DIR": f"{directory}/m0", "ETCD_LISTEN_CLIENT_URLS": client,
-                 "ETCD_ADVERTISE_CLIENT_URLS": client, "ETCD_LISTEN_PEER_URLS": peer, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
-    ctl = [Path(BINARY).with_name("etcdctl"), f"--endpoints=http://{HOST}:{CLIENT_PORTS[0]}"]
-    return subprocess.Popen([*ctl, "member", "run", "--bootstrap-expect=1"], env=variables)
+def pod(directory: Path, number: int, count: int) -> subprocess.Popen[bytes]:
+    """One of the pods that begin a cluster once they have found each other by name."""
+    client = f"http://127.0.0.1:{CLIENT_PORTS[number]}"
+    variables = {
+        "NAME": f"m{number}", "DATA_DIR": f"{directory}/m{number}", "LISTEN_CLIENT_URLS": client, "ADVERTISE_CLIENT_URLS": client,
+        "LISTEN_PEER_URLS": f"https://127.0.0.1:{PEER_PORTS[number]}", "PEER_CLIENT_CERT_AUTH": "true", "PEER_KEY_FILE": KEY,
+        "INITIAL_ADVERTISE_PEER_URLS": f"https://{HOST}:{PEER_PORTS[number]}", "PEER_CERT_FILE": CERTIFICATE,
+        "PEER_TRUSTED_CA_FILE": AUTHORITY, "AUTOPILOT": "true", "AUTOPILOT_PROMOTE": "true"}
+    endpoints = ",".join(f"http://{HOST}:{port}" for port in CLIENT_PORTS[:count])
+    return subprocess.Popen(
+        [Path(BINARY).with_name("etcdctl"), f"--endpoints={endpoints}", "member", "run", f"--bootstrap-expect={count}"],
+        env={f"ETCD_{name}": value for name, value in variables.items()})
 
 
-def exit_code(processes: list[subprocess.Popen[bytes]]) -> int:
+def exit_code(processes: list[subprocess.Popen[bytes]], seconds: float = 60) -> int:
     try:
-        end = time.monotonic() + 60
+        end = time.monotonic() + seconds
         while time.monotonic() < end and all(process.poll() is None for process in processes):
             if all(is_healthy(number, []) for number in range(len(processes))):
                 return 0

@@ -25,9 +25,12 @@ struct PeerQueries {
 
     private let peers: PeerTransport
     private let logger: Logger
+    private let awaitsConnections: Bool
 
-    init(_ peers: PeerTransport, logger: Logger) {
+    /// - Parameter awaitsConnections: see `PeerRequest.awaitsConnection`.
+    init(_ peers: PeerTransport, logger: Logger, awaitsConnections: Bool = false) {
         self.peers = peers
+        self.awaitsConnections = awaitsConnections
         self.logger = logger
     }
 
@@ -130,7 +133,9 @@ struct PeerQueries {
     }
 
     private func get(_ target: String, at urls: [String], timeout: TimeAmount) async throws -> PeerResponse {
-        let response = try await peers.request(PeerRequest("GET", target), urls: urls, timeout: timeout)
+        var request = PeerRequest("GET", target)
+        request.awaitsConnection = awaitsConnections
+        let response = try await peers.request(request, urls: urls, timeout: timeout)
         guard response.status == 200 else { throw Refused("the response has status \(response.status)") }
         return response
     }

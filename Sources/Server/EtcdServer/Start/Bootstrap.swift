@@ -73,7 +73,7 @@ struct Bootstrap {
             events: PeerEvents(
                 received: { $0.taken() }, unreachable: { _ in }, snapshotReported: { _, _ in }, removed: {},
                 request: { $0.respond(PeerResponse(status: 503)) }))
-        let queries = PeerQueries(transport, logger: logger)
+        let queries = PeerQueries(transport, logger: logger, awaitsConnections: joins)
         let outcome: Result<Void, any Error>
         do {
             if joins {
