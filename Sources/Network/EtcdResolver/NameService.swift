@@ -49,12 +49,12 @@ package enum NameService {
         do {
             return try lookup(name)
         } catch {
-            var (place, domain) = (Int32(1), [CChar](repeating: 0, count: Int(NS_MAXDNAME)))
-            while !name.hasSuffix("."), resolver_search_domain(place, &domain, Int32(domain.count)) != 0 {
-                let labels = domain.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
-                let whole = "\(name).\(String(decoding: labels, as: UTF8.self))"
+            guard !name.hasSuffix(".") else { throw error }
+            let search = SystemFile.lines(SystemFile.read("/etc/resolv.conf"))
+                .last { $0.first == "search" || $0.first == "domain" }
+            for domain in search?.dropFirst(2) ?? [] {
+                let whole = "\(name).\(domain)"
                 if let found = try? lookup(whole.hasSuffix(".") ? whole : whole + ".") { return found }
-                place += 1
             }
             throw error
         }

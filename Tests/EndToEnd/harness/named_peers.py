@@ -20,7 +20,9 @@ ADDRESS, POINTER = 1, 12
 HOSTS = f"127.0.0.9 {HOST}\n127.0.0.1 localhost\n127.0.0.1 {HOST}\n" if "hosts file" in CASE else ""
 if CASE == "a final dot in the hosts file":
     HOSTS = f"127.0.0.1 {HOST}.\n"
-SEARCH = "search dead.test good.test\noptions timeout:1 attempts:1\n" if "search domain" in CASE else ""
+# The C library tells programs of only six.
+DOMAINS = "dead.test a.test b.test c.test d.test e.test good.test"
+SEARCH = f"search {DOMAINS}\noptions timeout:1 attempts:1\n" if "search domain" in CASE else ""
 # It adds five seconds to each lookup.
 DEAD_FIRST = "nameserver 127.0.0.2\n" if "dead name server" in CASE else ""
 PODS = 2 if CASE.startswith("pods") else 1

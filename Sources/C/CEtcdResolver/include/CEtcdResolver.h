@@ -23,15 +23,4 @@ static inline int resolver_query(const char *name, int type, unsigned char *answ
     return reason > 0 ? -reason : -NO_RECOVERY;
 }
 
-// Writes the search domain at `place` in resolv.conf to `domain`, and returns whether there is one. Any thread may call it.
-static inline int resolver_search_domain(int place, char *domain, int capacity) {
-    struct __res_state state;
-    memset(&state, 0, sizeof(state));
-    if (place >= MAXDNSRCH || res_ninit(&state) != 0) return 0;
-    const char *found = state.dnsrch[place];
-    if (found) snprintf(domain, capacity, "%s", found);
-    res_nclose(&state);
-    return found != NULL;
-}
-
 #endif
