@@ -191,6 +191,7 @@ def test_members_come_and_come_back_but_never_on_a_guess(image, directory, endin
     founders = release.voters("etcd-0")
     assert sorted(founders) == three
     release.exec("etcd-0", "etcdctl", "put", "greeting", "hello")
+    release.exec("etcd-0", "etcdctl", "snapshot", "save", "/tmp/snapshot.db")
     budget = "/apis/policy/v1/namespaces/default/poddisruptionbudgets/etcd"
     release.until(lambda: node.api("GET", budget)["status"]["disruptionsAllowed"] == 1, "the budget")
 
@@ -233,12 +234,23 @@ def test_members_come_and_come_back_but_never_on_a_guess(image, directory, endin
     assert release.exec("etcd-2", "etcdctl", "get", "greeting") == "greeting\nhello\n"
 
     # Five members, with every option, are as welcome to the API server.
-    options = ("members=5,backup.url=s3://bucket/etcd,backup.credentialsSecret=bucket,backup.keySecret=key,storage.className=fast,"
+    def helm(*words: str | Path, check: bool = True) -> str:
+        return node.host.run(HELM, *words, check=check, **node.admin).stderr
+
+    options = ("backup.url=s3://bucket/etcd,backup.credentialsSecret=bucket,backup.keySecret=key,storage.className=fast,"
                "env.ETCD_SNAPSHOT_COUNT=10000000,spreadBy=,tls.generate=false,tolerations[0].operator=Exists,podAnnotations.a=b")
-    node.host.run(HELM, "install", "other", CHART, f"--set=image={image.name},{options}", **node.admin)
+    helm("install", "other", CHART, f"--set=image={image.name},{options}")
+    helm("rollback", "other", "1")
+    helm("upgrade", "other", CHART, "--reuse-values", "--set=members=5")
     wait_until(lambda: node.api("GET", f"{OBJECTS}/pods/other-4"), "the fifth pod", interval=0.1)
-    shrunk = node.host.run(HELM, "upgrade", "other", CHART, "--reuse-values", "--set=members=3", check=False, **node.admin)
-    assert "would stay voters" in shrunk.stderr
+
+    # Nothing takes pods from voters.
+    assert "would stay voters" in helm("upgrade", "other", CHART, "--reuse-values", "--set=members=3", check=False)
+    for _ in range(2):
+        assert "cannot-roll-back-to-three" in helm("rollback", "other", "1", check=False)
+    helm("rollback", "other", "3")
+    helm("upgrade", "other", CHART, "--reuse-values")
+    assert node.api("GET", "/apis/apps/v1/namespaces/default/statefulsets/other")["spec"]["replicas"] == 5
 
 
 @pytest.mark.parametrize(("setting", "complaint"), [

@@ -14,12 +14,14 @@ from harness.pods import Image, install
 pytestmark = pytest.mark.ours_only
 
 
-def change_image(node: Node, image: Image) -> None:
+def change_image(node: Node, image: Image, variables: str = "") -> None:
     """What the manual has the operator do in an editor."""
     path = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config"
     text = node.api("GET", path)["data"]["ClusterConfiguration"]
     repository, tag = image.name.split("/etcd:")
     text, count = re.subn(r"(?m)^(    imageRepository: ).*\n(    imageTag: ).*", rf"\g<1>{repository}\n\g<2>{tag}", text)
+    if variables:
+        text = text.replace("\n    imageRepository:", f"\n    extraEnvs: {variables}\n    imageRepository:")
     assert count == 1 and node.api("PATCH", path, {"data": {"ClusterConfiguration": text}})
 
 
@@ -55,7 +57,15 @@ def test_kubeadm_upgrades_etcd_to_ours_joins_a_node_and_upgrades_again(image, di
     first.init(genuine.name)
     prepare_upgrades_and_joins(first)
     first.kubectl("create", "configmap", "greeting", "--from-literal=text=hello")
-    change_image(first, earlier)
+    manifest = first.settings / "manifests/etcd.yaml"
+    kept = manifest.read_bytes()
+    change_image(first, earlier, '[{name: ETCD_MAX_CLUSTER_VERSION, value: "3.5"}]')
+    upgrade(first, earlier)
+
+    # There and back, and there again.
+    manifest.write_bytes(kept)
+    first.until(lambda: first.etcd.spec["image"] == genuine.name and first.etcd.passes("readinessProbe"), "etcd to be back")
+    first.until(lambda: first.api("GET", "/api/v1/namespaces/default/configmaps/greeting"), "the API server")
     upgrade(first, earlier)
 
     # What `--upload-certs` would bring.

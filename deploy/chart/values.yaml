@@ -20,7 +20,7 @@ tls:
   # With true, the chart makes two CAs and certificates for ten years, and forgets the CAs' keys. It finds them again only if
   # Helm can read the cluster, so with `helm template` or Argo CD, set false and provide three secrets with tls.crt, tls.key and ca.crt:
   #   NAME-peer    of a CA of its own, for servers and clients, with every POD.NAME-members.NAMESPACE.svc.DOMAIN
-  #   NAME-server  of the client CA, with those names, NAME.NAMESPACE.svc and localhost
+  #   NAME-server  of the client CA, with those names, NAME.NAMESPACE.svc, localhost and 127.0.0.1
   #   NAME-client  of the client CA; pods use it to rejoin, so with authentication its common name is a user with the role root
   generate: true
 

@@ -139,7 +139,8 @@ class Node:
         for folder in volumes.values():
             folder.mkdir(parents=True, exist_ok=True)
         mounts = {mount["mountPath"]: volumes[mount["name"]] for mount in container["volumeMounts"]}
-        self.etcd = Container(spec, self.images[container["image"]], self.host, mounts, self.root / "etcd.log")
+        variables = {entry["name"]: entry["value"] for entry in container.get("env", [])}
+        self.etcd = Container(spec, self.images[container["image"]], self.host, mounts, self.root / "etcd.log", variables)
 
     def mirror(self, component: str, pod: dict) -> bool:
         pods, name = "/api/v1/namespaces/kube-system/pods", f"{component}-{self.name}"

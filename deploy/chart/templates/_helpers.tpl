@@ -13,13 +13,17 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ .Release.Name }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* The variables of the server and of etcdctl, as JSON. */}}
-{{- define "etcd.variables" -}}
-{{- $host := printf "$(ETCD_NAME).%s" (include "etcd.domain" .) }}
+{{- define "etcd.endpoints" -}}
 {{- $endpoints := list }}
 {{- range until (int .Values.members) }}
 {{- $endpoints = append $endpoints (printf "https://%s-%d.%s:2379" $.Release.Name . (include "etcd.domain" $)) }}
 {{- end }}
+{{- join "," $endpoints }}
+{{- end }}
+
+{{/* The variables of the server and of etcdctl, as JSON. */}}
+{{- define "etcd.variables" -}}
+{{- $host := printf "$(ETCD_NAME).%s" (include "etcd.domain" .) }}
 {{- $variables := dict
   "ETCD_DATA_DIR" "/var/lib/etcd/data"
   "ETCD_LISTEN_CLIENT_URLS" "https://0.0.0.0:2379"
@@ -38,7 +42,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   "ETCD_QUOTA_BACKEND_BYTES" (toJson .Values.quotaBytes)
   "ETCD_AUTOPILOT" "true"
   "ETCD_AUTOPILOT_PROMOTE" "true"
-  "ETCDCTL_ENDPOINTS" (join "," $endpoints)
   "ETCDCTL_CERT" "/etc/etcd/client/tls.crt"
   "ETCDCTL_KEY" "/etc/etcd/client/tls.key"
   "ETCDCTL_CACERT" "/etc/etcd/client/ca.crt" }}
@@ -46,7 +49,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- with .Values.backup.url }}{{ $_ := set $variables "ETCD_BACKUP_URL" . }}{{ end }}
 {{- if .Values.backup.keySecret }}{{ $_ := set $variables "ETCD_BACKUP_KEY_FILE" "/etc/etcd/backup/key" }}{{ end }}
 {{- range $name, $value := .Values.env }}
-{{- if or (hasKey $variables $name) (eq $name "ETCD_NAME") (hasPrefix "ETCD_INITIAL_CLUSTER" $name) }}
+{{- if or (hasKey $variables $name) (has $name (list "ETCD_NAME" "ETCDCTL_ENDPOINTS")) (hasPrefix "ETCD_INITIAL_CLUSTER" $name) }}
 {{- fail (printf "env: the chart sets %s itself" $name) }}
 {{- end }}
 {{- if has $name (list "ETCD_FORCE_NEW_CLUSTER" "ETCD_WAL_DIR") }}

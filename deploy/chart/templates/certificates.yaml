@@ -10,7 +10,7 @@
 {{- $server := concat $members (list "localhost" $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain)) }}
 {{- $certificates := dict
   "peer" (dict "commonName" "peer" "hosts" $members)
-  "server" (dict "commonName" "server" "hosts" $server)
+  "server" (dict "commonName" "server" "hosts" $server "addresses" (list "127.0.0.1"))
   "client" (dict "commonName" "root" "hosts" list) }}
 {{- /* Two CAs, or a client could pose as a member. What one has signed is kept or renewed together. */}}
 {{- range $kinds := list (list "peer") (list "client" "server") }}
@@ -24,7 +24,7 @@
 {{- $ca := genCA (printf "%s %s CA" $name (first $kinds)) $days }}
 {{- range $kinds }}
 {{- $wanted := get $certificates . }}
-{{- $made := genSignedCert $wanted.commonName nil $wanted.hosts $days $ca }}
+{{- $made := genSignedCert $wanted.commonName ($wanted.addresses | default list) $wanted.hosts $days $ca }}
 {{- $_ := set $data . (dict "tls.crt" (b64enc $made.Cert) "tls.key" (b64enc $made.Key) "ca.crt" (b64enc $ca.Cert)) }}
 {{- end }}
 {{- end }}

@@ -54,6 +54,8 @@ spec:
             - /usr/local/bin/etcdctl
             - member
             - run
+            # As a variable, it would bind every etcdctl in the pod, and `snapshot save` takes one endpoint.
+            - --endpoints={{ include "etcd.endpoints" . }}
             {{- if .Values.bootstrap }}
             - --bootstrap-expect={{ int .Values.members }}
             {{- end }}
