@@ -273,8 +273,9 @@ final class POSIXMapping: FileMapping, @unchecked Sendable {
         let start = range.lowerBound - range.lowerBound % page
         let pages = (range.upperBound - start + page - 1) / page
         return withUnsafeTemporaryAllocation(of: UInt8.self, capacity: pages) { flags in
-            mincore(base + start, range.upperBound - start, flags.baseAddress) != 0
-                || flags.prefix(pages).allSatisfy { $0 & 1 == 1 }
+            // A sandbox may refuse the call. Reads are then slower, but hold up nobody.
+            mincore(base + start, range.upperBound - start, flags.baseAddress) == 0
+                && flags.prefix(pages).allSatisfy { $0 & 1 == 1 }
         }
     }
 
