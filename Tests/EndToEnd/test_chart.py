@@ -251,6 +251,8 @@ def test_members_come_and_come_back_but_never_on_a_guess(image, directory, endin
     helm("rollback", "other", "3")
     helm("upgrade", "other", CHART, "--reuse-values")
     assert node.api("GET", "/apis/apps/v1/namespaces/default/statefulsets/other")["spec"]["replicas"] == 5
+    helm("uninstall", "other")
+    assert "would stay voters" in helm("install", "other", CHART, f"--set=image={image.name}", check=False)
 
 
 @pytest.mark.parametrize(("setting", "complaint"), [

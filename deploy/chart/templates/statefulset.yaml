@@ -1,7 +1,9 @@
 {{- $name := .Release.Name }}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- if and $running (gt (int $running.spec.replicas) (int .Values.members)) }}
-{{- fail "members: the others would stay voters. First remove them with `etcdctl member remove`, `kubectl scale` the StatefulSet, and delete their claims" }}
+{{- /* Claims outlast the StatefulSet, so this also holds for an installation after `helm uninstall`. */}}
+{{- range untilStep (int .Values.members) 5 1 }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}
+{{- fail "members: there are claims of five, and the others would stay voters. Set 5, or first remove two with `etcdctl member remove`, `kubectl scale` the StatefulSet, and delete their claims" }}
+{{- end }}
 {{- end }}
 {{- if and (hasPrefix "file:" .Values.backup.url) (not .Values.backup.claim) }}
 {{- fail "backup.claim: a backup in a directory needs a volume" }}
