@@ -29,6 +29,7 @@ TOOLS = Path(settings.UNDER_TEST).parent
     ("a final dot in the hosts file", "peer.test"),
     ("a search domain that is refused", "peer"),
     ("a search domain that is silent", "peer"),
+    ("an indented search line", "peer"),
     ("a pod behind a dead name server", "peer.test"),
     pytest.param("pods behind a dead name server", "peer.test", marks=pytest.mark.soak),
 ])

@@ -42,7 +42,7 @@ package enum NameService {
     }
 
     /// The C library gives up the search domains at one whose server refuses or is silent, and does not say so. Go goes on, so after
-    /// a failure those beyond the first are asked one by one.
+    /// a failure they are asked one by one. The first comes last: it has had its turn, unless the library has misread the line.
     private static func searching<Found>(
         _ name: String, _ lookup: (String) throws(Failure) -> Found
     ) throws(Failure) -> Found {
@@ -52,7 +52,8 @@ package enum NameService {
             guard !name.hasSuffix(".") else { throw error }
             let search = SystemFile.lines(SystemFile.read("/etc/resolv.conf"))
                 .last { $0.first == "search" || $0.first == "domain" }
-            for domain in search?.dropFirst(2) ?? [] {
+            let domains = search?.dropFirst() ?? []
+            for domain in domains.dropFirst() + domains.prefix(1) {
                 let whole = "\(name).\(domain)"
                 if let found = try? lookup(whole.hasSuffix(".") ? whole : whole + ".") { return found }
             }

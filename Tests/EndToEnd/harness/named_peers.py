@@ -23,6 +23,8 @@ if CASE == "a final dot in the hosts file":
 # The C library tells programs of only six.
 DOMAINS = "dead.test a.test b.test c.test d.test e.test good.test"
 SEARCH = f"search {DOMAINS}\noptions timeout:1 attempts:1\n" if "search domain" in CASE else ""
+if CASE == "an indented search line":
+    SEARCH = " search good.test\r\n"
 # It adds five seconds to each lookup.
 DEAD_FIRST = "nameserver 127.0.0.2\n" if "dead name server" in CASE else ""
 PODS = 2 if CASE.startswith("pods") else 1
