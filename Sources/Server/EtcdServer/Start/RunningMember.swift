@@ -168,28 +168,11 @@ final class RunningMember: @unchecked Sendable {
         prepared.tls.followRevocations(on: group.next())
         certificates = CertificateMonitor(prepared.tls, metrics: metrics, logger: logger)
         certificates.start(on: group.next())
-        let memory = ResponseMemory(limit: LargeReads.memoryLimit, processMemory: MemoryLimit.ofProcess)
-        let large = LargeReads(
-            readers: pools.readers, diskReaders: pools.diskReaders, memory: memory, publisher: publisher,
-            quota: Int(configuration.quotaBackendBytes))
-        let settings = Server.Configuration(configuration, memory: memory, authority: authority)
-        let batchers = RequestBatchers(
-            Array(group.makeIterator()), authority: authority,
-            needs: RequestBatchers.Needs(
-                member: member, status: status, stages: metrics.stages, slow: observation.slow, large: large))
-        let storeV2 = configuration.v2.isEnabled ? StoreV2Observation(metrics.storeV2) : nil
-        http = HTTPService(
-            batchers: batchers, member: member, status: status, metrics: metrics, settings: configuration.http,
-            auth: authority.publisher,
-            v2: storeV2.map {
-                StoreV2Service(
-                    configuration, member: member, status: status, large: large, requests: settings.requestMemory,
-                    metrics: metrics.storeV2, observation: $0)
-            },
-            audit: audit, bodyLimit: settings.maximumHTTPBody,
-            requestTimeout: .milliseconds(opened.core.settings.requestTimeout), ownsProcess: ownsGroup,
-            paths: opened.paths,
-            logger: logger)
+        let path = RequestPath(
+            configuration, opened, prepared, authority, member: member, status: status, pools: pools, group: group,
+            ownsProcess: ownsGroup, logger: logger)
+        let (batchers, large) = (path.batchers, path.large)
+        http = path.http
         let hashes = HashStore(
             hashers: pools.hashers, readers: pools.readers, publisher: publisher, logger: logger, metrics: metrics.store
         )
@@ -202,7 +185,6 @@ final class RunningMember: @unchecked Sendable {
             settings: prepared.peerSettings(configuration, opened, events.compression, logger: logger),
             events: PeerEvents(for: member, service: peerService))
         let releases = PeerReleases(peers, logger: logger)
-        let leaders = LeaderRequirement()
         backup = prepared.openBackup.map { ContinuousBackup($0, configuration.backup, opened, member, metrics, logger) }
         let services = Services(
             Services.Needs(
@@ -212,27 +194,18 @@ final class RunningMember: @unchecked Sendable {
                 configuration: configuration, logger: logger,
                 observation: observation, audit: audit))
         (notice, waitingCalls) = (services.notice, services.waiting)
-        let disputes = DisputeRestriction(status: status)
-        let guards = CallGuards(
-            leaders: leaders, learners: LearnerRestriction(status: status), disputes: disputes,
-            auth: AuthGuard(batchers: batchers),
-            audit: audit)
-        let methods = guards.guarding(services.methods)
-        clients = Server(
-            group: group, configuration: settings, methods: methods,
-            observer: CallObservation.observer(observation, audit: audit.map { ($0, authority) }, logger),
-            readBatchEnded: { batchers[$0].flush() })
+        clients = path.server(for: services, logger: logger)
         parts = MemberThread.Parts(
             loop: MemberLoop(opened.core, configuration, now: Clock.milliseconds), log: threads.log,
             backend: threads.backend, watch: watch, peers: peers, batchers: batchers, large: large, status: status,
-            leaders: leaders, disputes: disputes,
+            leaders: path.leaders, disputes: path.disputes,
             errands: ErrandRunner(
                 peers: peers, hashes: hashes, readers: pools.readers, walDirectory: opened.paths.wal, status: status,
                 logger: logger),
             hashes: hashes, metrics: metrics, slow: observation.slow,
             askVersions: { [peers] in await PeerQueries(peers, logger: logger).versions(of: $0).map { $0?.server } },
             releases: releases,
-            storeV2: storeV2, repairs: repairs,
+            storeV2: path.storeV2, repairs: repairs,
             logger: logger)
     }
 
