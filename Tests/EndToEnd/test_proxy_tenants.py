@@ -358,11 +358,11 @@ def test_the_log_says_when_no_member_answers_and_when_one_does_again(member, pro
     client.watch().created(key=b"k")
     wait_until(lambda: started(member, "Watch") == 1, "the watch to reach the member", 20)
     member.kill()
-    lines = wait_until(lambda: [line for line in proxy.log().splitlines() if "no member answers" in line], "a warning", 20)
+    lines = wait_until(lambda: [line for line in proxy.log().splitlines() if "no member responds" in line], "a warning", 20)
     assert member.endpoint in lines[0] and "refused" in lines[0]
     member.start()
-    wait_until(lambda: "a member answers again" in proxy.log(), "the good news", 30)
-    assert proxy.log().count("no member answers") == 1
+    wait_until(lambda: "a member responds again" in proxy.log(), "the good news", 30)
+    assert proxy.log().count("no member responds") == 1
 
 
 @pytest.mark.parametrize("kind", ("grpc-proxy", "gateway"))

@@ -62,7 +62,7 @@ final class ClusterMonitor {
     private var names: Logger.MetadataValue { .array(endpoints.map { "\($0)" }) }
 
     private func heard(needsLogin: Bool) {
-        if isSilent { logger.info("a member answers again", metadata: ["endpoints": names]) }
+        if isSilent { logger.info("a member responds again", metadata: ["endpoints": names]) }
         isSilent = false
         answered(needsLogin)
     }
@@ -70,6 +70,6 @@ final class ClusterMonitor {
     private func missed(_ status: Status) {
         guard !isSilent else { return }
         isSilent = true
-        logger.warning("no member answers", metadata: ["endpoints": names, "error": .string(status.message)])
+        logger.warning("no member responds", metadata: ["endpoints": names, "error": .string(status.message)])
     }
 }

@@ -239,7 +239,7 @@ extension StoreRepair.Obstacle {
         switch self {
         case .noLeader:
             (
-                "no leader that runs this release of swift-etcd or a later one has answered",
+                "no leader that runs this release of swift-etcd or a later one has responded",
                 "bring back a majority of the other members; if the leader is another kind of etcd, move the leadership or "
                     + "run `etcdctl member replace`"
             )
