@@ -283,8 +283,10 @@ struct RequestQueue {
         unappliedEnds.removeFirst(applied)
         for outcome in output.outcomes {
             guard let waiter = proposed.removeValue(forKey: outcome.requestID) else { continue }
-            if let flight = waiter.flight { land(flight, now: now) }
-            if waiter.start <= earliestApplied?.start ?? .max { earliestApplied = (waiter.start, now) }
+            // One that has timed out with its leader, or for want of one, does not show that the log moves.
+            let isApplied = if case .failure(let error) = outcome.reply { error.code != .unavailable } else { true }
+            if let flight = waiter.flight { land(flight, now: isApplied ? now : nil) }
+            if isApplied, waiter.start <= earliestApplied?.start ?? .max { earliestApplied = (waiter.start, now) }
             switch outcome.reply {
             case .message(let message), .whenCompacted(_, let message): waiter.answer(.success(message), &answers)
             case .failure(let error): waiter.answer(.failure(error), &answers)
