@@ -232,6 +232,21 @@ def test_the_commands_mend_a_leader_whose_data_differs(cluster_with, directory):
     assert report.code == 0 and odd.get("key") == "the right value", report
 
 
+@pytest.mark.parametrize("kinds", [("3.4", "3.4", "3.4"), ("3.4", "3.5", OURS)])
+def test_auth_revisions_are_compared_beside_members_that_have_no_auth_status(cluster_with, kinds):
+    """Members of ours would stop serving over such a difference, so it must show before a migration."""
+    cluster = cluster_with(*kinds)
+    odd = cluster.members[0]
+    odd.ask("Auth.RoleAdd", name="reader")
+    cluster.wait_applied(odd.put("key").header.revision)
+    assert not Report(cluster.endpoints()).faults
+    odd.stop()
+    database = odd.data_dir / "member/snap/db"
+    database.write_bytes(re.sub(rb"(?s)(authRevision\0{7}).", rb"\g<1>A", database.read_bytes()))
+    odd.start()
+    assert Report(cluster.endpoints()).faults == {"hashes"}
+
+
 def test_two_against_two_are_all_saved_and_none_is_replaced(cluster_with, directory):
     cluster = cluster_with("3.5", "3.5", "3.5", "3.5")
     cluster.wait_applied(cluster.members[0].put("key", "the right value").header.revision)

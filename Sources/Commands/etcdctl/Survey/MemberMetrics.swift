@@ -30,6 +30,7 @@ struct MemberMetrics: Equatable, Sendable {
     /// How many files repairs have set aside.
     var damagedFiles = 0
     var compactedRevision = 0
+    var authRevision: Int?
     /// Whether its autopilot has compacted since it started.
     var hasAutopilotCompacted = false
     /// The seconds by which its clock may be ahead of this machine's.
@@ -86,6 +87,7 @@ extension MemberMetrics {
         case "swift_etcd_certificate_expiry_timestamp_seconds": certificates[sample.labels["path"] ?? ""] = sample.value
         case "swift_etcd_repair_in_progress": isUnderRepair = whole > 0
         case "swift_etcd_damaged_files": damagedFiles = whole
+        case "etcd_debugging_auth_revision": authRevision = whole
         case "etcd_debugging_mvcc_compact_revision": compactedRevision = whole
         case "swift_etcd_autopilot_actions_total" where sample.labels["action"] == "compact":
             hasAutopilotCompacted = whole > 0

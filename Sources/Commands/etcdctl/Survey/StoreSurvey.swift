@@ -80,12 +80,23 @@ extension Surveyor {
                     [3, 4].lexicographicallyPrecedes($0.version.split(separator: ".").prefix(2).compactMap { Int($0) })
                 } ?? false
             }
+        // Their metrics have the auth revision, in which members of 3.4 can drift apart.
+        var metricsURLs: [UInt64: String] = [:]
+        for case (let url, .success(let metrics)) in facts.metrics where metrics.authRevision != nil {
+            metricsURLs[metrics.state.id] = url
+        }
+        if withStatus || voters.contains(where: { metricsURLs[$0.member] == nil }) { metricsURLs = [:] }
         for aspect in aspects where aspect == .leases || aspect == .users {
-            let lists = await byMember(voters) { voter -> Observed<Set<String>> in
+            let lists = await byMember(voters) { [metricsURLs] voter -> Observed<Set<String>> in
                 if let obstacle = revisions[voter.id]?.failure { return .failure(obstacle) }
                 if aspect == .leases { return await calls.leases(voter.url, of: voter.member) }
-                return await calls.usersAndRoles(
+                let items = await calls.usersAndRoles(
                     voter.url, of: voter.member, withStatus: withStatus, until: max(deadline, .now + calls.timeout))
+                guard let url = metricsURLs[voter.member], let items = items.value else { return items }
+                return await calls.metrics(url).flatMap { metrics in
+                    guard metrics.state.id == voter.member else { return .failure(.otherMember(at: url)) }
+                    return .success(items.union(["auth revision \(metrics.authRevision ?? 0)"]))
+                }
             }
             facts.lists[aspect, default: []].append(lists)
         }
