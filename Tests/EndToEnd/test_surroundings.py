@@ -27,6 +27,7 @@ TOOLS = Path(settings.UNDER_TEST).parent
     ("no reverse lookups", "peer.test"),
     ("later lines of the hosts file", "*.peers.test"),
     ("a final dot in the hosts file", "peer.test"),
+    ("a final dot, and a name server that knows better", "peer.test"),
     ("a search domain that is refused", "peer"),
     ("a search domain that is silent", "peer"),
     ("an indented search line", "peer"),

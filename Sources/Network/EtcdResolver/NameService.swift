@@ -18,9 +18,9 @@ package enum NameService {
         let listed = HostsFile.read().addresses(of: name)
         let found: [NumericHost]
         do {
-            found = try searching(name, systemAddresses)
+            // The system finds a name with a final dot only in a line that has one, and would ask a name server instead.
+            found = name.hasSuffix(".") && !listed.isEmpty ? [] : try searching(name, systemAddresses)
         } catch {
-            // To the system, a name with a final dot is another than one without.
             if listed.isEmpty, name == "localhost" { return try systemAddresses(of: "127.0.0.1") }
             guard !listed.isEmpty else { throw error }
             found = []

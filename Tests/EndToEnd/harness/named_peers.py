@@ -20,6 +20,8 @@ ADDRESS, POINTER = 1, 12
 HOSTS = f"127.0.0.9 {HOST}\n127.0.0.1 localhost\n127.0.0.1 {HOST}\n" if "hosts file" in CASE else ""
 if CASE == "a final dot in the hosts file":
     HOSTS = f"127.0.0.1 {HOST}.\n"
+if CASE == "a final dot, and a name server that knows better":
+    HOSTS = f"127.0.0.1 {HOST}\n"
 # The C library tells programs of only six.
 DOMAINS = "dead.test a.test b.test c.test d.test e.test good.test"
 SEARCH = f"search {DOMAINS}\noptions timeout:1 attempts:1\n" if "search domain" in CASE else ""
@@ -48,6 +50,8 @@ class NameServer(socketserver.BaseRequestHandler):
             return
         known = {ADDRESS: [bytes([127, 0, 0, 1])], POINTER: [encoded("m.clients.test"), encoded(HOST)]}
         records = [] if HOSTS else known.get(kind, [])
+        if "knows better" in CASE and kind == ADDRESS:
+            records = [bytes([127, 0, 0, 9])]
         answers = b"".join(struct.pack(">HHHIH", 0xC00C, kind, 1, 5, len(record)) + record for record in records)
         head = query[:2] + struct.pack(">HHHHH", 0x8580, 1, len(records), 0, 0)
         socket.sendto(head + query[12:end] + answers, self.client_address)
@@ -64,7 +68,7 @@ def main() -> int:
     if DEAD_FIRST:
         with socketserver.UDPServer(("127.0.0.2", 53), NameServer):
             return exit_code([pod(directory, number, PODS) for number in range(PODS)], seconds=60 * PODS * PODS)
-    peers = [f"https://{HOST}:{port}" for port in PEER_PORTS]
+    peers = [f"https://{HOST}{'.' * ('knows better' in CASE)}:{port}" for port in PEER_PORTS]
     return exit_code([subprocess.Popen([
         BINARY, f"--name=m{number}", f"--data-dir={directory}/m{number}", "--log-level=warn",
         f"--listen-client-urls=http://127.0.0.1:{port}", f"--advertise-client-urls=http://127.0.0.1:{port}",

@@ -30,7 +30,7 @@ final class TokenProviders: Sendable {
             do {
                 return [UInt8](try Data(contentsOf: URL(filePath: path)))
             } catch {
-                throw TokenOptions.Invalid("auth: the key file \(path) cannot be read: \(error)")
+                throw TokenOptions.Invalid("auth: the key file \(path) cannot be read; check its path and permissions")
             }
         }
     }
