@@ -1,13 +1,14 @@
 """gRPC over one HTTP/2 connection, with frames made by hand. Python's standard library only.
 
 A `Connection` sends puts without waiting, so that a write is timed to the moment of its answer: what a failover measurement
-needs. Answers are told by their DATA frames (a refused call has none), and flow control is left at what the protocol starts
-with, which some thousand small answers do not use up. `stream` reads what one call streams.
+needs. Answers are told by their DATA frames (a refused call has none), and the window for them is left at what the protocol
+starts with, which some thousand small answers do not use up. `stream` reads what one call streams.
 """
 
 import select
 import socket
 import time
+from collections import deque
 from collections.abc import Iterator
 
 import load
@@ -69,13 +70,22 @@ class Connection:
         self.received = b""
         # When each request was sent that has no answer so far.
         self.sent: dict[int, float] = {}
+        # The bytes that the member has room for, and the requests that wait for more.
+        self.window = 65_535
+        self.unsent: deque[tuple[int, bytes]] = deque()
         self.socket.sendall(PREFACE + frame(SETTINGS, 0, 0))
 
     def put(self, key: bytes, value: bytes) -> None:
         stream, self.next_stream = self.next_stream, self.next_stream + 2
         self.sent[stream] = time.monotonic()
-        self.socket.sendall(
-            frame(HEADERS, END_HEADERS, stream, self.headers) + frame(DATA, END_STREAM, stream, load.put_request(key, value)))
+        self.unsent.append((stream, load.put_request(key, value)))
+        self.send_what_fits()
+
+    def send_what_fits(self) -> None:
+        while self.unsent and len(self.unsent[0][1]) <= self.window:
+            stream, message = self.unsent.popleft()
+            self.window -= len(message)
+            self.socket.sendall(frame(HEADERS, END_HEADERS, stream, self.headers) + frame(DATA, END_STREAM, stream, message))
 
     def receive(self, timeout: float) -> list[float]:
         """When the requests were sent that have been answered with success within `timeout` seconds."""
@@ -101,8 +111,11 @@ class Connection:
                 self.socket.sendall(frame(SETTINGS, ACK, 0))
             elif kind == PING and not flags & ACK:
                 self.socket.sendall(frame(PING, ACK, 0, payload))
+            elif kind == WINDOW_UPDATE and stream == 0:
+                self.window += int.from_bytes(payload, "big")
+                self.send_what_fits()
             elif kind == GOAWAY:
-                raise ConnectionError("the member goes away")
+                raise ConnectionError(f"the member goes away: {payload!r}")
         return answered
 
     def close(self) -> None:
