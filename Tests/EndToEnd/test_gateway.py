@@ -14,6 +14,7 @@ from harness.etcdctl import Session
 from harness.load import Load
 from harness.member import clean_environment
 from harness.ports import free_port
+from harness.waiting import wait_until
 
 
 class Listener:
@@ -75,6 +76,33 @@ def test_endpoints_take_turns_and_the_dead_are_passed_over(gateway_to):
     listeners[0].socket.shutdown(socket.SHUT_RDWR)
     listeners[0].socket.close()
     ask(9)
+
+
+@pytest.mark.ours_only
+@pytest.mark.parametrize("name", ["member.test", "member.test."])
+def test_each_connection_goes_where_the_name_leads_now(directory, ending, name):
+    """The former address still accepts, as when another pod has got it. Nothing listens at the first line's."""
+    hosts, port, own = directory / "hosts", free_port(), free_port()
+    members = {address: ending(socket.create_server((address, port))) for address in ("127.0.0.2", "127.0.0.3")}
+    hosts.write_text("127.0.0.9 member.test\n")
+    unshare = ["unshare", "--mount", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+    command = [settings.UNDER_TEST, "gateway", "start", f"--endpoints={name}:{port}", f"--listen-addr=127.0.0.1:{own}"]
+    with open(directory / "log", "w") as log, subprocess.Popen(
+            [*unshare, "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts, *command], env=clean_environment(),
+            stderr=log) as gateway:
+        try:
+            wait_until(lambda: "ready to proxy" in (directory / "log").read_text(), "the gateway")
+            for address, member in [*members.items()] * 2:
+                hosts.write_text(f"127.0.0.9 member.test\n{address} member.test\n")
+                member.settimeout(30)
+                with socket.create_connection(("127.0.0.1", own), 30) as client:
+                    answer_later = threading.Thread(target=answer_at_the_end, args=(member.accept()[0],))
+                    answer_later.start()
+                    client.sendall(b"abc")
+                    client.shutdown(socket.SHUT_WR)
+                    assert read_all(client) == b"cba"
+        finally:
+            gateway.kill()
 
 
 def test_many_connections_at_once(gateway_to):

@@ -1,4 +1,5 @@
 import EtcdResolver
+import EtcdSockets
 import Logging
 import NIOCore
 import NIOPosix
@@ -51,15 +52,20 @@ enum DiscoveredEndpoints {
         let context = try NIOSSLContext(configuration: configuration)
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let outcome = loop.makePromise(of: Void.self)
-        let bootstrap = ClientBootstrap(group: loop).connectTimeout(timeout).channelInitializer { channel in
-            channel.eventLoop.makeCompletedFuture {
-                try channel.pipeline.syncOperations.addHandler(
-                    try NIOSSLClientHandler(context: context, serverHostname: domain))
-                try channel.pipeline.syncOperations.addHandler(HandshakeObserver(outcome))
+        let bootstrap = { @Sendable in
+            ClientBootstrap(group: loop).connectTimeout(timeout).channelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    try channel.pipeline.syncOperations.addHandler(
+                        try NIOSSLClientHandler(context: context, serverHostname: domain))
+                    try channel.pipeline.syncOperations.addHandler(HandshakeObserver(outcome))
+                }
             }
         }
         do {
-            let channel = try await bootstrap.connect(host: endpoint.host, port: Int(endpoint.port) ?? 0).get()
+            let channel = try await loop.flatSubmit {
+                HostNames(loop: loop).connectAfterLookup(
+                    bootstrap(), host: endpoint.host, port: Int(endpoint.port) ?? 0)
+            }.get()
             loop.scheduleTask(in: timeout) { outcome.fail(ChannelError.connectTimeout(timeout)) }
             defer { channel.close(promise: nil) }
             try await outcome.futureResult.get()

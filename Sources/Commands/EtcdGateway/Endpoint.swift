@@ -1,4 +1,4 @@
-import EtcdSockets
+import EtcdResolver
 import Glibc
 
 /// An address that a socket connects to or is bound to.
@@ -8,10 +8,18 @@ struct GatewayAddress: Equatable, Sendable {
 
     /// Resolves a host and port. Blocks.
     static func find(_ host: String, _ port: String) -> [GatewayAddress] {
+        let literal = numeric(host, port)
+        guard literal.isEmpty else { return literal }
+        return ((try? NameService.addresses(of: host)) ?? []).flatMap { numeric($0.description, port) }
+    }
+
+    /// Empty if `host` is a name.
+    static func numeric(_ host: String, _ port: String) -> [GatewayAddress] {
         var hints = addrinfo()
+        hints.ai_flags = AI_NUMERICHOST
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var list: UnsafeMutablePointer<addrinfo>?
-        guard lookUpAddresses(host, port, &hints, &list) == 0 else { return [] }
+        guard getaddrinfo(host, port, &hints, &list) == 0 else { return [] }
         defer { freeaddrinfo(list) }
         var found: [GatewayAddress] = []
         var next = list
@@ -56,8 +64,6 @@ struct GatewayEndpoint: Sendable {
     var host: String
     var port: String
     var rank = EndpointChoice.Rank()
-    /// Its addresses, resolved again periodically.
-    var addresses: [GatewayAddress] = []
 
     var text: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 }

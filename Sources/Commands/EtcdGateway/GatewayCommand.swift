@@ -73,13 +73,12 @@ package enum GatewayCommand {
         guard let address = own.first(where: { $0.family == AF_INET }) ?? own.first else {
             throw GatewayFailure("failed to resolve listen host: \(host)")
         }
-        for index in found.indices {
-            let endpoint = found[index]
-            found[index].addresses = GatewayAddress.find(endpoint.host, endpoint.port)
-            guard !found[index].addresses.isEmpty else {
+        for endpoint in found {
+            let addresses = GatewayAddress.find(endpoint.host, endpoint.port)
+            guard !addresses.isEmpty else {
                 throw GatewayFailure("failed to resolve endpoint host: \(endpoint.host)")
             }
-            if let same = found[index].addresses.first(where: own.contains) {
+            if let same = addresses.first(where: own.contains) {
                 throw GatewayFailure(
                     "SRV or endpoint (\(endpoint.text)->\(same.text)) should not resolve to the gateway listen addr (\(listening))"
                 )

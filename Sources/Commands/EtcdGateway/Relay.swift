@@ -7,6 +7,8 @@ final class Relay {
     private let listener: Int32
     private let endpoints: EndpointTable
     private let events: Int32
+    private let results: LookupResults
+    private var lookups = 0
     private var connections: [RelayedConnection?] = []
     /// Free slots in `connections`, and slots that become free after the current batch of events.
     private var free: [Int] = []
@@ -19,18 +21,22 @@ final class Relay {
     private var pausedUntil: Int64?
     private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: RelayedConnection.chunkSize, alignment: 64)
 
-    /// The listener's epoll data. Other events carry a connection's slot and one bit for the socket.
+    /// The epoll data of the listener and of `results`. Other events carry a connection's slot and one bit for the socket.
     private static let listenerMark = UInt64.max
+    private static let resultsMark = UInt64.max - 1
     private static let pauseMilliseconds: Int64 = 100
 
     /// - Returns: nil if no epoll instance can be created.
     init?(_ listener: Int32, _ endpoints: EndpointTable) {
+        guard let results = LookupResults() else { return nil }
+        self.results = results
         self.listener = listener
         self.endpoints = endpoints
         events = epoll_create1(Int32(EPOLL_CLOEXEC))
         guard events >= 0 else { return nil }
         // One thread wakes up for a new connection, not all.
         watch(listener, EPOLLIN.rawValue | EPOLLEXCLUSIVE.rawValue, Self.listenerMark)
+        watch(results.descriptor, EPOLLIN.rawValue, Self.resultsMark)
     }
 
     deinit {
@@ -50,7 +56,11 @@ final class Relay {
             let timeout = !unfinished.isEmpty ? 0 : isTimed ? Int32(Self.pauseMilliseconds) : -1
             let count = epoll_wait(events, &arrived, Int32(arrived.count), timeout)
             for event in arrived.prefix(Int(max(0, count))) {
-                if event.data.u64 == Self.listenerMark { accept() } else { take(event) }
+                switch event.data.u64 {
+                case Self.listenerMark: accept()
+                case Self.resultsMark: for result in results.take() { take(result) }
+                default: take(event)
+                }
             }
             let goingOn = unfinished
             unfinished.removeAll(keepingCapacity: true)
@@ -125,14 +135,32 @@ final class Relay {
     }
 
     private func tryNextEndpoint(_ index: Int, _ connection: RelayedConnection, after tried: [Int]) {
-        guard let (endpoint, addresses) = endpoints.next(after: tried) else { return end(index, connection) }
+        guard let endpoint = endpoints.next(after: tried) else { return end(index, connection) }
+        let addresses = endpoints.literals[endpoint]
         connection.attempt = .init(
-            endpoint: endpoint, tried: tried + [endpoint], addresses: addresses[...], deadline: 0)
-        tryNextAddress(index, connection, "the host name resolves to no address")
+            endpoint: endpoint, tried: tried + [endpoint], addresses: addresses[...],
+            deadline: Self.now() + EndpointTable.lastConnectTimeoutMilliseconds)
+        guard addresses.isEmpty else { return tryNextAddress(index, connection) }
+        lookups += 1
+        connection.attempt?.lookup = lookups
+        connecting.insert(index)
+        endpoints.resolve(endpoint) { [results, lookups] in
+            results.add(.init(slot: index, lookup: lookups, addresses: $0))
+        }
+    }
+
+    private func take(_ result: LookupResults.Result) {
+        // The attempt may have timed out, and the slot may be another's.
+        guard let connection = connections[result.slot], connection.attempt?.lookup == result.lookup else { return }
+        connection.attempt?.lookup = nil
+        connection.attempt?.addresses = result.addresses[...]
+        tryNextAddress(result.slot, connection)
     }
 
     /// - Parameter reason: why the previous address failed.
-    private func tryNextAddress(_ index: Int, _ connection: RelayedConnection, _ reason: String) {
+    private func tryNextAddress(
+        _ index: Int, _ connection: RelayedConnection, _ reason: String = "the host name resolves to no address"
+    ) {
         guard var attempt = connection.attempt else { return }
         var reason = reason
         while let address = attempt.addresses.popFirst() {
@@ -175,7 +203,7 @@ final class Relay {
     }
 
     private func giveUpAddress(_ index: Int, _ connection: RelayedConnection, _ reason: String) {
-        close(connection.server.descriptor)
+        if connection.server.descriptor >= 0 { close(connection.server.descriptor) }
         connection.server = .init(descriptor: -1)
         tryNextAddress(index, connection, reason)
     }

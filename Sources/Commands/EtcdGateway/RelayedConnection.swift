@@ -37,6 +37,8 @@ final class RelayedConnection {
         var tried: [Int]
         var addresses: ArraySlice<GatewayAddress>
         var deadline: Int64
+        /// The number of the lookup that it waits for.
+        var lookup: Int?
     }
 
     enum Progress {
