@@ -81,9 +81,12 @@ def test_endpoints_take_turns_and_the_dead_are_passed_over(gateway_to):
 @pytest.mark.ours_only
 @pytest.mark.parametrize("name", ["member.test", "member.test."])
 def test_each_connection_goes_where_the_name_leads_now(directory, ending, name):
-    """The former address still accepts, as when another pod has got it. Nothing listens at the first line's."""
+    """The former address still accepts, as when another pod has got it. The first line's refuses, and the second's is silent."""
     hosts, port, own = directory / "hosts", free_port(), free_port()
     members = {address: ending(socket.create_server((address, port))) for address in ("127.0.0.2", "127.0.0.3")}
+    # With its queue full, it drops further handshakes.
+    ending(socket.create_server(("127.0.0.8", port), backlog=0))
+    ending(socket.create_connection(("127.0.0.8", port)))
     hosts.write_text("127.0.0.9 member.test\n")
     unshare = ["unshare", "--mount", *(["--user", "--map-root-user"] if os.geteuid() else [])]
     command = [settings.UNDER_TEST, "gateway", "start", f"--endpoints={name}:{port}", f"--listen-addr=127.0.0.1:{own}"]
@@ -93,7 +96,7 @@ def test_each_connection_goes_where_the_name_leads_now(directory, ending, name):
         try:
             wait_until(lambda: "ready to proxy" in (directory / "log").read_text(), "the gateway")
             for address, member in [*members.items()] * 2:
-                hosts.write_text(f"127.0.0.9 member.test\n{address} member.test\n")
+                hosts.write_text(f"127.0.0.9 member.test\n127.0.0.8 member.test\n{address} member.test\n")
                 member.settimeout(30)
                 with socket.create_connection(("127.0.0.1", own), 30) as client:
                     answer_later = threading.Thread(target=answer_at_the_end, args=(member.accept()[0],))

@@ -10,7 +10,10 @@ struct GatewayAddress: Equatable, Sendable {
     static func find(_ host: String, _ port: String) -> [GatewayAddress] {
         let literal = numeric(host, port)
         guard literal.isEmpty else { return literal }
-        return ((try? NameService.addresses(of: host)) ?? []).flatMap { numeric($0.description, port) }
+        let found = ((try? NameService.addresses(of: host)) ?? []).flatMap { numeric($0.description, port) }
+        // The other family comes second, since a whole one may be unreachable.
+        guard let other = found.firstIndex(where: { $0.family != found[0].family }) else { return found }
+        return [found[0], found[other]] + found[1..<other] + found[(other + 1)...]
     }
 
     /// Empty if `host` is a name.

@@ -13,7 +13,7 @@ final class EndpointTable: Sendable {
         var lookups: [Int: [Resolved]] = [:]
     }
 
-    /// The connect timeout while another endpoint or address is left to try.
+    /// The connect timeout while another endpoint is left to try.
     private static let connectTimeoutMilliseconds: Int64 = 5_000
     /// The last one gets etcd's, and so does a lookup: all may be slow alike.
     static let lastConnectTimeoutMilliseconds: Int64 = 30_000
@@ -53,8 +53,8 @@ final class EndpointTable: Sendable {
     }
 
     /// In milliseconds, for the last of `tried`.
-    func connectTimeout(_ tried: [Int], hasOtherAddress: Bool) -> Int64 {
-        hasOtherAddress || tried.count < endpoints.count
+    func connectTimeout(_ tried: [Int]) -> Int64 {
+        tried.count < endpoints.count
             ? Self.connectTimeoutMilliseconds : Self.lastConnectTimeoutMilliseconds
     }
 

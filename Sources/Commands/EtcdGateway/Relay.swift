@@ -25,6 +25,8 @@ final class Relay {
     private static let listenerMark = UInt64.max
     private static let resultsMark = UInt64.max - 1
     private static let pauseMilliseconds: Int64 = 100
+    /// How long an address has to itself before the next is tried beside it, as in Go (Happy Eyeballs).
+    private static let headStartMilliseconds: Int64 = 300
 
     /// - Returns: nil if no epoll instance can be created.
     init?(_ listener: Int32, _ endpoints: EndpointTable) {
@@ -167,13 +169,13 @@ final class Relay {
             let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
             let descriptor = socket(address.family, kind, 0)
             // Running out of descriptors is not the endpoint's fault.
-            guard descriptor >= 0 else { return end(index, connection) }
+            guard descriptor >= 0 else { return attempt.racing.isEmpty ? end(index, connection) : () }
             Self.prepare(descriptor)
             if address.call({ connect(descriptor, $0, $1) }) == 0 || errno == EINPROGRESS {
-                attempt.deadline =
-                    Self.now() + endpoints.connectTimeout(attempt.tried, hasOtherAddress: !attempt.addresses.isEmpty)
+                attempt.deadline = Self.now() + endpoints.connectTimeout(attempt.tried)
+                attempt.nextAt = Self.now() + Self.headStartMilliseconds
+                attempt.racing.append(descriptor)
                 connection.attempt = attempt
-                connection.server = .init(descriptor: descriptor)
                 connecting.insert(index)
                 watch(descriptor, Self.kinds, UInt64(index) << 1 | 1)
                 return
@@ -181,6 +183,7 @@ final class Relay {
             reason = Self.text(errno)
             close(descriptor)
         }
+        guard attempt.racing.isEmpty else { return connection.attempt = attempt }
         endpoints.failed(attempt.endpoint, reason)
         tryNextEndpoint(index, connection, after: attempt.tried)
     }
@@ -188,24 +191,33 @@ final class Relay {
     /// Edge-triggered, so that a socket is registered only once.
     private static let kinds = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
 
+    /// An event does not say which of the sockets has ended its handshake.
     private func finishAttempt(_ index: Int, _ connection: RelayedConnection) {
-        var code: Int32 = 0
-        var size = socklen_t(MemoryLayout<Int32>.size)
-        getsockopt(connection.server.descriptor, SOL_SOCKET, SO_ERROR, &code, &size)
-        guard code == 0 else { return giveUpAddress(index, connection, Self.text(code)) }
         guard let attempt = connection.attempt else { return }
+        var failure: Int32?
+        for descriptor in attempt.racing {
+            var state = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
+            guard poll(&state, 1, 0) > 0 else { continue }
+            var code: Int32 = 0
+            var size = socklen_t(MemoryLayout<Int32>.size)
+            getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &code, &size)
+            connection.attempt?.racing.removeAll { $0 == descriptor }
+            guard code != 0 else { return connected(index, connection, by: descriptor) }
+            close(descriptor)
+            failure = code
+        }
+        if let failure { tryNextAddress(index, connection, Self.text(failure)) }
+    }
+
+    private func connected(_ index: Int, _ connection: RelayedConnection, by descriptor: Int32) {
+        guard let attempt = connection.attempt.take() else { return }
+        for other in attempt.racing { close(other) }
         endpoints.answered(attempt.endpoint)
-        connection.attempt = nil
         connecting.remove(index)
+        connection.server.descriptor = descriptor
         connection.client.canRead = true
         watch(connection.client.descriptor, Self.kinds, UInt64(index) << 1)
         move(index)
-    }
-
-    private func giveUpAddress(_ index: Int, _ connection: RelayedConnection, _ reason: String) {
-        if connection.server.descriptor >= 0 { close(connection.server.descriptor) }
-        connection.server = .init(descriptor: -1)
-        tryNextAddress(index, connection, reason)
     }
 
     private func lookAtClock() {
@@ -215,10 +227,14 @@ final class Relay {
             watch(listener, EPOLLIN.rawValue | EPOLLEXCLUSIVE.rawValue, Self.listenerMark)
         }
         for index in connecting {
-            guard let connection = connections[index], let attempt = connection.attempt, now >= attempt.deadline else {
-                continue
+            guard let connection = connections[index], let attempt = connection.attempt else { continue }
+            if !attempt.addresses.isEmpty, now >= attempt.nextAt {
+                tryNextAddress(index, connection)
+            } else if now >= attempt.deadline {
+                for descriptor in attempt.racing { close(descriptor) }
+                connection.attempt?.racing = []
+                tryNextAddress(index, connection, "i/o timeout")
             }
-            giveUpAddress(index, connection, "i/o timeout")
         }
     }
 

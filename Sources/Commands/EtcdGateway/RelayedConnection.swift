@@ -39,6 +39,10 @@ final class RelayedConnection {
         var deadline: Int64
         /// The number of the lookup that it waits for.
         var lookup: Int?
+        /// The sockets that are connecting; the first to succeed is taken.
+        var racing: [Int32] = []
+        /// When the next address joins them.
+        var nextAt: Int64 = 0
     }
 
     enum Progress {
@@ -115,5 +119,6 @@ final class RelayedConnection {
     func close() {
         Glibc.close(client.descriptor)
         if server.descriptor >= 0 { Glibc.close(server.descriptor) }
+        for descriptor in attempt?.racing ?? [] { Glibc.close(descriptor) }
     }
 }
