@@ -28,6 +28,8 @@ TOOLS = Path(settings.UNDER_TEST).parent
     ("later lines of the hosts file", "*.peers.test"),
     ("a final dot in the hosts file", "peer.test"),
     ("a final dot, and a name server that knows better", "peer.test"),
+    ("a link-local address", "peer.test"),
+    ("a name for a link-local address", "peer.test"),
     ("a search domain that is refused", "peer"),
     ("a search domain that is silent", "peer"),
     ("an indented search line", "peer"),

@@ -49,6 +49,10 @@ package struct ServiceURL: Equatable, Hashable, Sendable {
             throw Invalid(description: "URL \"\(text)\" has no port from 0 to 65535")
         }
         host = String(isBracketed ? authority[..<mark].dropFirst().dropLast() : authority[..<mark])
+        // The zone of a link-local address is escaped in a URL (RFC 6874).
+        if isBracketed, let mark = host.firstIndex(of: "%"), host[mark...].hasPrefix("%25") {
+            host = host[...mark] + String(host[mark...].dropFirst(3))
+        }
         port = number
     }
 
@@ -78,7 +82,8 @@ package struct ServiceURL: Equatable, Hashable, Sendable {
     package var authority: String {
         switch scheme {
         case .unix, .unixs: host
-        case .http, .https: host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+        case .http, .https:
+            host.contains(":") ? "[\(host.split(separator: "%").joined(separator: "%25"))]:\(port)" : "\(host):\(port)"
         }
     }
 }

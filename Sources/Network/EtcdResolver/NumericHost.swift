@@ -4,9 +4,13 @@ import CEtcdResolver
 package struct NumericHost: Hashable, Sendable, CustomStringConvertible {
     /// Four or sixteen.
     private let bytes: [UInt8]
+    /// The interface of a link-local address, with its `%`.
+    private var zone = ""
 
-    /// Reads `10.0.0.1` or `fd00::1`.
-    package init?(_ text: String) {
+    /// Reads `10.0.0.1`, `fd00::1` or `fe80::1%eth0`.
+    package init?(_ whole: String) {
+        let text = whole.contains(":") ? String(whole.prefix { $0 != "%" }) : whole
+        zone = String(whole.dropFirst(text.count))
         var bytes = [UInt8](repeating: 0, count: text.contains(":") ? 16 : 4)
         guard inet_pton(bytes.count == 4 ? AF_INET : AF_INET6, text, &bytes) == 1 else { return nil }
         self.bytes = bytes
@@ -16,7 +20,10 @@ package struct NumericHost: Hashable, Sendable, CustomStringConvertible {
         guard let raw = UnsafeRawPointer(entry.ai_addr) else { return nil }
         switch entry.ai_family {
         case AF_INET: bytes = withUnsafeBytes(of: raw.loadUnaligned(as: sockaddr_in.self).sin_addr) { Array($0) }
-        case AF_INET6: bytes = withUnsafeBytes(of: raw.loadUnaligned(as: sockaddr_in6.self).sin6_addr) { Array($0) }
+        case AF_INET6:
+            let address = raw.loadUnaligned(as: sockaddr_in6.self)
+            bytes = withUnsafeBytes(of: address.sin6_addr) { Array($0) }
+            if address.sin6_scope_id != 0 { zone = "%\(address.sin6_scope_id)" }
         default: return nil
         }
     }
@@ -24,7 +31,7 @@ package struct NumericHost: Hashable, Sendable, CustomStringConvertible {
     package var description: String {
         var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
         inet_ntop(bytes.count == 4 ? AF_INET : AF_INET6, bytes, &text, socklen_t(text.count))
-        return String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+        return String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self) + zone
     }
 
     /// The name of its PTR records (RFC 1035, section 3.5; RFC 3596, section 2.5).

@@ -22,6 +22,8 @@ if CASE == "a final dot in the hosts file":
     HOSTS = f"127.0.0.1 {HOST}.\n"
 if CASE == "a final dot, and a name server that knows better":
     HOSTS = f"127.0.0.1 {HOST}\n"
+if CASE == "a name for a link-local address":
+    HOSTS = f"fe80::1%lo {HOST}\n"
 # The C library tells programs of only six.
 DOMAINS = "dead.test a.test b.test c.test d.test e.test good.test"
 SEARCH = f"search {DOMAINS}\noptions timeout:1 attempts:1\n" if "search domain" in CASE else ""
@@ -68,11 +70,16 @@ def main() -> int:
     if DEAD_FIRST:
         with socketserver.UDPServer(("127.0.0.2", 53), NameServer):
             return exit_code([pod(directory, number, PODS) for number in range(PODS)], seconds=60 * PODS * PODS)
+    listening = "https://127.0.0.1"
     peers = [f"https://{HOST}{'.' * ('knows better' in CASE)}:{port}" for port in PEER_PORTS]
+    if "link-local" in CASE:
+        subprocess.run(["ip", "address", "add", "fe80::1/64", "dev", "lo", "nodad"], check=True)
+        listening = "http://[::]"
+        peers = [f"http://{HOST if HOSTS else '[fe80::1%25lo]'}:{port}" for port in PEER_PORTS]
     return exit_code([subprocess.Popen([
         BINARY, f"--name=m{number}", f"--data-dir={directory}/m{number}", "--log-level=warn",
         f"--listen-client-urls=http://127.0.0.1:{port}", f"--advertise-client-urls=http://127.0.0.1:{port}",
-        f"--listen-peer-urls=https://127.0.0.1:{PEER_PORTS[number]}", f"--initial-advertise-peer-urls={peers[number]}",
+        f"--listen-peer-urls={listening}:{PEER_PORTS[number]}", f"--initial-advertise-peer-urls={peers[number]}",
         "--initial-cluster=" + ",".join(f"m{one}={url}" for one, url in enumerate(peers)), "--peer-client-cert-auth",
         f"--peer-cert-file={CERTIFICATE}", f"--peer-key-file={KEY}", f"--peer-trusted-ca-file={AUTHORITY}",
     ]) for number, port in enumerate(CLIENT_PORTS)])

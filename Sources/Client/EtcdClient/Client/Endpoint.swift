@@ -50,6 +50,10 @@ extension Etcd {
                 host = colon == rest.startIndex ? "localhost" : rest[..<colon]
             }
             if host.first == "[", host.last == "]" { host = host.dropFirst().dropLast() }
+            // The zone of a link-local address is escaped in a URL (RFC 6874).
+            if !scheme.isEmpty, let mark = host.firstIndex(of: "%"), host[mark...].hasPrefix("%25") {
+                host = host[...mark] + host[mark...].dropFirst(3)
+            }
             guard !host.isEmpty, !host.contains(where: { "/?#@\"<>".contains($0) || $0.isWhitespace }) else {
                 throw ConfigurationError("endpoint \"\(text)\" does not have the form http://host:port")
             }
