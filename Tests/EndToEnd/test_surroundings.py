@@ -24,6 +24,7 @@ TOOLS = Path(settings.UNDER_TEST).parent
 @pytest.mark.parametrize(("case", "name"), [
     ("second reverse name", "*.peers.test"),
     ("slow reverse lookups", "*.peers.test"),
+    ("every lookup is slow", "peer.test"),
     ("no reverse lookups", "peer.test"),
     ("later lines of the hosts file", "*.peers.test"),
     ("a final dot in the hosts file", "peer.test"),

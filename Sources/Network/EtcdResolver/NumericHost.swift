@@ -28,6 +28,11 @@ package struct NumericHost: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
+    /// The zone only says how to get there: a connection's source has none, and the system writes it as a number.
+    package static func == (left: Self, right: Self) -> Bool { left.bytes == right.bytes }
+
+    package func hash(into hasher: inout Hasher) { hasher.combine(bytes) }
+
     package var description: String {
         var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
         inet_ntop(bytes.count == 4 ? AF_INET : AF_INET6, bytes, &text, socklen_t(text.count))

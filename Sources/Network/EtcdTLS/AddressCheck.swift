@@ -18,6 +18,11 @@ struct AddressCheck: Hashable, Sendable {
     private static let pending = Mutex<[AddressCheck: Lookups]>([:])
     /// Each takes two threads. Only clients with a valid certificate can begin one, and this is more than a cluster has members.
     private static let maximumPending = 64
+    /// Until when each recent match counts. A peer gives up on a slow lookup, and is back only after a lookup of its own.
+    private static let matches = Mutex<[AddressCheck: NIODeadline]>([:])
+    /// A match counts for this many times as long as it took to find, since the peer's resolver may be slower than ours. With a
+    /// healthy name server that is milliseconds.
+    private static let matchLifetimeFactor: Int64 = 10
 
     private enum Admission { case matched, refused, first, waiting }
 
@@ -50,6 +55,7 @@ struct AddressCheck: Hashable, Sendable {
     /// Calls `completion`, on any thread, with the reason for a refusal, or nil if there is none.
     func answer(_ completion: @escaping @Sendable (String?) -> Void) {
         guard !dnsNames.isEmpty else { return completion(immediate) }
+        if let end = Self.matches.withLock({ $0[self] }), .now() < end { return completion(nil) }
         let admission = Self.pending.withLock { pending -> Admission in
             if pending[self]?.hasMatched == true { return .matched }
             let isFirst = pending[self] == nil
@@ -66,11 +72,17 @@ struct AddressCheck: Hashable, Sendable {
     }
 
     private func lookUp() {
-        NameService.apart { ended(isMatch: resolvesBack()) }
-        NameService.apart { ended(isMatch: resolvesForward()) }
+        let start = NIODeadline.now()
+        NameService.apart { ended(isMatch: resolvesBack(), since: start) }
+        NameService.apart { ended(isMatch: resolvesForward(), since: start) }
     }
 
-    private func ended(isMatch: Bool) {
+    private func ended(isMatch: Bool, since start: NIODeadline) {
+        let now = NIODeadline.now()
+        Self.matches.withLock { matches in
+            matches = matches.filter { now < $0.value }
+            if isMatch { matches[self] = now + (now - start) * Self.matchLifetimeFactor }
+        }
         let decided: [Completion] = Self.pending.withLock { pending in
             guard var lookups = pending.removeValue(forKey: self) else { return [] }
             lookups.remaining -= 1

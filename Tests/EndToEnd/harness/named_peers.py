@@ -29,6 +29,8 @@ DOMAINS = "dead.test a.test b.test c.test d.test e.test good.test"
 SEARCH = f"search {DOMAINS}\noptions timeout:1 attempts:1\n" if "search domain" in CASE else ""
 if CASE == "an indented search line":
     SEARCH = " search good.test\r\n"
+if CASE == "every lookup is slow":
+    SEARCH = "options timeout:20\n"
 # It adds five seconds to each lookup.
 DEAD_FIRST = "nameserver 127.0.0.2\n" if "dead name server" in CASE else ""
 PODS = 2 if CASE.startswith("pods") else 1
@@ -44,7 +46,10 @@ class NameServer(socketserver.BaseRequestHandler):
             return
         if kind == POINTER and CASE == "slow reverse lookups":
             time.sleep(3)
-        if SEARCH and kind != POINTER and encoded("good.test") not in query:
+        if CASE == "every lookup is slow":
+            # Longer than a peer waits for a connection or a response.
+            time.sleep(7)
+        if "search" in CASE and kind != POINTER and encoded("good.test") not in query:
             is_dead = encoded("dead.test") in query
             if not (is_dead and "silent" in CASE):
                 head = query[:2] + struct.pack(">HHHHH", 0x8580 | (REFUSED if is_dead else NO_SUCH_NAME), 1, 0, 0, 0)
@@ -74,15 +79,16 @@ def main() -> int:
     peers = [f"https://{HOST}{'.' * ('knows better' in CASE)}:{port}" for port in PEER_PORTS]
     if "link-local" in CASE:
         subprocess.run(["ip", "address", "add", "fe80::1/64", "dev", "lo", "nodad"], check=True)
-        listening = "http://[::]"
-        peers = [f"http://{HOST if HOSTS else '[fe80::1%25lo]'}:{port}" for port in PEER_PORTS]
+        listening = "https://[::]" if HOSTS else "http://[::]"
+        if not HOSTS:
+            peers = [f"http://[fe80::1%25lo]:{port}" for port in PEER_PORTS]
     return exit_code([subprocess.Popen([
         BINARY, f"--name=m{number}", f"--data-dir={directory}/m{number}", "--log-level=warn",
         f"--listen-client-urls=http://127.0.0.1:{port}", f"--advertise-client-urls=http://127.0.0.1:{port}",
         f"--listen-peer-urls={listening}:{PEER_PORTS[number]}", f"--initial-advertise-peer-urls={peers[number]}",
         "--initial-cluster=" + ",".join(f"m{one}={url}" for one, url in enumerate(peers)), "--peer-client-cert-auth",
         f"--peer-cert-file={CERTIFICATE}", f"--peer-key-file={KEY}", f"--peer-trusted-ca-file={AUTHORITY}",
-    ]) for number, port in enumerate(CLIENT_PORTS)])
+    ]) for number, port in enumerate(CLIENT_PORTS)], seconds=120)
 
 
 def pod(directory: Path, number: int, count: int) -> subprocess.Popen[bytes]:

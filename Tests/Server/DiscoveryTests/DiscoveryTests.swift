@@ -380,6 +380,12 @@ private struct Service {
         #expect(hosts.names(of: try #require(NumericHost("10.0.0.1"))) == ["A", "b", "d"])
     }
 
+    @Test func aLinkLocalAddressHasItsNamesWhateverItsZone() throws {
+        let hosts = HostsFile(Array("fe80::1%eth0 a".utf8))
+        #expect(hosts.addresses(of: "a").map(\.description) == ["fe80::1%eth0"])
+        for source in ["fe80::1", "fe80::1%2"] { #expect(hosts.names(of: try #require(NumericHost(source))) == ["a"]) }
+    }
+
     @Test func recordsAreReadInOrder() throws {
         let bytes = answer([
             record([0, 2, 0, 1, 0x09, 0x4c] + name("b", "x")),
