@@ -87,9 +87,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 15
             failureThreshold: 8
-          # A learner is not ready, so no other member is evicted before it votes.
+          # A learner is not ready, so no other member is evicted before it votes. Nor is a new cluster before all do.
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: "/readyz?bootstrap-expect={{ int .Values.members }}", port: metrics}
             periodSeconds: 2
             timeoutSeconds: 15
             failureThreshold: 3

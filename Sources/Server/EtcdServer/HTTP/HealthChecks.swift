@@ -149,8 +149,15 @@ final class HealthChecks: Sendable {
             metrics.healthChecks[kind, check.rawValue].set(failure == nil)
             metrics.healthCheckTotals[kind, check.rawValue, failure == nil ? "success" : "error"].add()
         }
+        let query = HTTPQuery(call.request.query)
+        // A cluster that begins with one member would keep its first writes on one disk. One that has data must serve it.
+        let voters = status.votersWhileUnused.load(ordering: .relaxed)
+        if kind == "readyz", let expected = query.first("bootstrap-expect").flatMap({ Int($0) }), voters < expected {
+            isGood = false
+            text += "[-]bootstrap failed: \(voters) of \(expected) members vote\n"
+        }
         guard isGood else { return call.respond(.plain(status: 503, text + "\n")) }
-        let isVerbose = HTTPQuery(call.request.query).first("verbose") != nil
+        let isVerbose = query.first("verbose") != nil
         call.respond(.plain(status: 200, (isVerbose ? text : "") + "ok\n"))
     }
 }
