@@ -500,7 +500,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcdctl",
             [
-                "EtcdBackend", "EtcdResolver",
+                "EtcdBackend", "EtcdDataDirectory", "EtcdResolver",
                 "EtcdChecksum", "EtcdDisk", "EtcdInspection", "EtcdKubernetes", "EtcdReports", "EtcdUsage",
                 "EtcdClient", "EtcdCommandLine", "EtcdGoText", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP",
                 "EtcdMembership", "EtcdTLS", .product(name: "NIOSSL", package: "swift-nio-ssl"),

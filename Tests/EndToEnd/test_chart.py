@@ -1,6 +1,7 @@
 """The Helm chart: a real API server and its controllers make the pods, whose commands run in namespaces."""
 
 import base64
+import http.client
 import json
 import os
 import re
@@ -8,6 +9,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -187,6 +189,10 @@ def test_members_come_and_come_back_but_never_on_a_guess(image, directory, endin
     release.until_said("has no data: https://etcd-2.etcd-members.default.svc.cluster.local:2379 may have", *three[:2])
     assert not any(list(release.data(name).iterdir()) for name in three[:2])
     release.held.clear()
+    # No client arrives while the loss of one volume would stop the cluster.
+    release.until(lambda: release.ready, "a ready pod")
+    founders = release.voters(min(release.ready))
+    assert len(founders) == 3
     release.until_settled(3)
     founders = release.voters("etcd-0")
     assert sorted(founders) == three
@@ -278,6 +284,68 @@ def test_a_member_that_may_have_data_does_not_say_that_it_is_empty(directory, fl
     done = subprocess.run([settings.ETCDCTL_UNDER_TEST, f"--endpoints={client}", "member", "run", *flags], cwd=directory,
                           env=usual | variables, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode != 0 and complaint in done.stderr
+
+
+@pytest.mark.parametrize("second_name", ["a", "b"])
+def test_a_restore_in_two_waiting_members_makes_one_cluster(member_with, directory, second_name):
+    source = member_with(settings.UNDER_TEST).start()
+    save = [settings.ETCDCTL_UNDER_TEST, f"--endpoints=127.0.0.1:{source.port}", "snapshot", "save", "saved.db"]
+    subprocess.run(save, cwd=directory, check=True)
+    source.stop()
+    clients, peers = ({name: f"http://127.0.0.1:{free_port()}" for name in "ab"} for _ in range(2))
+    processes: dict[str, subprocess.Popen] = {}
+
+    def restart(name: str) -> None:
+        if name in processes:
+            processes[name].kill()
+            processes[name].wait()
+        variables = {"ETCD_NAME": name, "ETCD_DATA_DIR": name, "ETCD_LISTEN_CLIENT_URLS": clients[name],
+                     "ETCD_ADVERTISE_CLIENT_URLS": clients[name], "ETCD_LISTEN_PEER_URLS": peers[name],
+                     "ETCD_INITIAL_ADVERTISE_PEER_URLS": peers[name]}
+        with (directory / f"{name}.log").open("w") as log:
+            processes[name] = subprocess.Popen(
+                [settings.ETCDCTL_UNDER_TEST, f"--endpoints={','.join(clients.values())}", "member", "run"],
+                env=variables, cwd=directory, stderr=log)
+
+    def until_said(name: str, text: str) -> None:
+        wait_until(lambda: text in (directory / f"{name}.log").read_text(), f"{name} to say {text!r}")
+
+    def ctl(*words: str) -> str:
+        command = [settings.ETCDCTL_UNDER_TEST, f"--endpoints={clients['a']}", *words]
+        return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+    def readiness(voters: int) -> int:
+        with closing(http.client.HTTPConnection(clients["a"].removeprefix("http://"), timeout=30)) as connection:
+            connection.request("GET", f"/readyz?bootstrap-expect={voters}")
+            return connection.getresponse().status
+
+    try:
+        for name, restored in {"a": "a", "b": second_name}.items():
+            restart(name)
+            until_said(name, "has no data")
+            subprocess.run(
+                [Path(settings.UNDER_TEST).with_name("etcdutl"), "snapshot", "restore", "saved.db", f"--data-dir={name}",
+                 f"--name={restored}", f"--initial-cluster={restored}={peers[restored]}",
+                 f"--initial-advertise-peer-urls={peers[restored]}"], cwd=directory, check=True)
+            until_said(name, "has been given data")
+        restart("a")
+        wait_until(lambda: ctl("member", "list").count("started") == 1, "the restored member")
+
+        # A cluster waits for its voters only until it has data to serve.
+        assert [readiness(1), readiness(2)] == [200, 503]
+        assert ctl("put", "a", "1") == "OK\n"
+        wait_until(lambda: readiness(2) == 200, "readiness")
+
+        restart("b")
+        assert processes["b"].wait(60) != 0
+        until_said("b", f"another one serves at {clients['a']}")
+        shutil.rmtree(directory / "b")
+        restart("b")
+        until_said("b", "joining as the learner")
+    finally:
+        for process in processes.values():
+            process.kill()
+            process.wait()
 
 
 @pytest.mark.parametrize("applied", ["no file content", "nothing", "entries"])

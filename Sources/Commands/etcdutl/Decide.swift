@@ -23,7 +23,7 @@ enum Decide {
         let paths = MemberPaths(data: directory, wal: invocation[SnapshotFile.walDirectory])
         guard disk.exists(paths.snapshots) else { throw CommandFailure(.error, "\(directory) is no data directory") }
         if !invocation[member].isEmpty {
-            let found = try RestoredLog.memberID(paths, on: disk)
+            let found = try RestoredLog.ids(paths, on: disk).member
             guard UInt64(invocation[member], radix: 16) == found else {
                 throw CommandFailure(
                     .error, "\(directory) belongs to the member \(Identity.text(found)); nothing was changed")

@@ -34,6 +34,15 @@ import Testing
         }
     }
 
+    @Test(arguments: [
+        ("nobody responds", nil, false), ("its own learner", MemberState(id: 2, clusterID: 9), false),
+        ("an unnamed cluster", MemberState(id: 2), false), ("another cluster", MemberState(id: 2, clusterID: 8), true),
+        ("a copy of itself", MemberState(id: 1, clusterID: 9), true),
+    ])
+    func aLoneMemberStartsBesideNoOtherCluster(what: String, state: MemberState?, isRival: Bool) {
+        #expect(Founding.rival(of: (member: 1, cluster: 9), among: [nil, state]) == (isRival ? 1 : nil))
+    }
+
     @Test func aMemberAtTwoAddressesSpeaksForNeither() {
         let round = [empty("1"), empty("2"), empty("2")]
         #expect(steps(of: "1", [round, round]).last == .join(["b:2379", "c:2379"]))

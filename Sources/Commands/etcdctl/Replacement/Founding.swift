@@ -38,4 +38,10 @@ struct Founding {
         // One round is not of one moment. A process that has responded in two was empty in between.
         return lastTokens == before && before.first == token ? .found : .wait
     }
+
+    /// The place of an endpoint that a member which is a whole cluster by itself, as after a restore, must not start beside:
+    /// clients of these endpoints would see two stores.
+    static func rival(of lone: (member: UInt64, cluster: UInt64), among states: [MemberState?]) -> Int? {
+        states.firstIndex { $0.map { $0.id == lone.member || ![0, lone.cluster].contains($0.clusterID) } ?? false }
+    }
 }

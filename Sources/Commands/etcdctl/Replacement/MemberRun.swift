@@ -1,5 +1,6 @@
 import EtcdBackend
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdDisk
 import EtcdMembership
 import EtcdTLS
@@ -24,14 +25,15 @@ enum MemberRun {
         let settings = try Settings()
         // The first process of a container is not ended by a signal that it does not trap.
         try await Signals.trapping({ _exit(1) }) {
-            var variables = [("ETCD_INITIAL_CLUSTER_STATE", "existing")]
-            if try !settings.hasLog { variables = try await findPlace(settings, invocation) }
+            let variables =
+                try settings.hasLog ? await keepPlace(settings, invocation) : await findPlace(settings, invocation)
             throw Program.replace(with: (ProcessEnvironment.directoryOfProgram ?? ".") + "/etcd", variables: variables)
         }
     }.with {
         $0.isAddition = true
         $0.details = """
-            Runs the etcd beside this program, with its settings from ETCD_ variables. A member that has data starts at once.
+            Runs the etcd beside this program, with its settings from ETCD_ variables. A member that has data starts at once,
+            unless it is a cluster by itself and another one serves at --endpoints.
             One without waits for a quorum at --endpoints, removes the member of its name if that is shown to be down, and
             joins as a learner; set ETCD_AUTOPILOT and ETCD_AUTOPILOT_PROMOTE to have it promoted. A new cluster begins only
             with --bootstrap-expect, and only when every endpoint is this command, waiting without data.
@@ -42,7 +44,7 @@ enum MemberRun {
     private struct Settings: Sendable {
         let wish: Replacement.Wish
         let listenURLs: [ServiceURL]
-        let memberDirectory: String
+        let paths: MemberPaths
 
         init() throws {
             guard ProcessEnvironment.value("ETCD_CONFIG_FILE") == nil else {
@@ -55,21 +57,30 @@ enum MemberRun {
             let peerURLs = Set(try Self.urls("ETCD_INITIAL_ADVERTISE_PEER_URLS").map(\.text)).sorted()
             wish = Replacement.Wish(name: name, peerURLs: peerURLs, staysLearner: true, isRemoved: true)
             listenURLs = try Self.urls("ETCD_LISTEN_CLIENT_URLS").filter { $0.scheme == .http || $0.scheme == .https }
-            memberDirectory = try Self.required("ETCD_DATA_DIR") + "/member"
+            paths = MemberPaths(
+                data: try Self.required("ETCD_DATA_DIR"), wal: ProcessEnvironment.value("ETCD_WAL_DIR") ?? "")
         }
 
         var hasLog: Bool {
-            get throws {
-                let directory = ProcessEnvironment.value("ETCD_WAL_DIR") ?? memberDirectory + "/wal"
-                return try Self.names(in: directory).contains { $0.hasSuffix(".wal") }
-            }
+            get throws { try Self.names(in: paths.wal).contains { $0.hasSuffix(".wal") } }
+        }
+
+        /// The member's IDs, if its database lists no other. Files that cannot be read are left to the server, which repairs.
+        var lone: (member: UInt64, cluster: UInt64)? {
+            let (disk, options) = (POSIXDisk(), BackendOptions(checksums: nil, readOnly: true))
+            guard let backend = try? Backend(disk: disk, path: paths.database, options: options) else { return nil }
+            defer { backend.close() }
+            guard let listed = try? backend.all(.members), listed.count == 1,
+                let ids = try? RestoredLog.ids(paths, on: disk)
+            else { return nil }
+            return listed[0].key.elementsEqual(Identity.text(ids.member).utf8) ? ids : nil
         }
 
         /// As for the server, one that has applied nothing does not count: a first start makes it before the log.
         var hasDatabase: Bool {
             get throws {
-                guard try Self.names(in: memberDirectory + "/snap").contains("db") else { return false }
-                let (disk, path) = (POSIXDisk(), memberDirectory + "/snap/db")
+                guard try Self.names(in: paths.snapshots).contains("db") else { return false }
+                let (disk, path) = (POSIXDisk(), paths.database)
                 let file = try disk.open(path, .read)
                 defer { file.close() }
                 return try file.size() > 0 && (try? Backend.consistentIndex(in: path, on: disk)) != 0
@@ -104,11 +115,28 @@ enum MemberRun {
         }
     }
 
+    /// Returns the variables that a member with a log starts with, once that makes no second cluster.
+    private static func keepPlace(_ settings: Settings, _ invocation: Invocation) async throws -> [(String, String)] {
+        if let lone = settings.lone {
+            let connection = try await Connection(invocation)
+            let (surveyor, urls) = (try Surveyor(connection), connection.configuration.endpoints.map(\.description))
+            let states = await surveyor.each(urls) { await surveyor.calls.status($0).value }
+            if let rival = Founding.rival(of: lone, among: states) {
+                throw CommandFailure(
+                    .error, "\(settings.paths.data) is a cluster by itself, and another one serves at \(urls[rival])",
+                    hint:
+                        "Restore in one member only. Move the data that you do not want aside; its member then joins the other."
+                )
+            }
+        }
+        return [("ETCD_INITIAL_CLUSTER_STATE", "existing")]
+    }
+
     /// Returns the variables that a member without a log starts with, however long that takes.
     private static func findPlace(_ settings: Settings, _ invocation: Invocation) async throws -> [(String, String)] {
         guard try !settings.hasDatabase else {
             throw CommandFailure(
-                .error, "\(settings.memberDirectory) has a database, but there is no write-ahead log",
+                .error, "\(settings.paths.member) has a database, but there is no write-ahead log",
                 hint: "Check ETCD_WAL_DIR. If the other members have the data, move this directory aside.")
         }
         let connection = try await Connection(invocation)
@@ -130,14 +158,20 @@ enum MemberRun {
                 throw CommandFailure(.error, "cannot listen at \(url.text): \(error)")
             }
         }
-        let variables = try await wait(settings.wish, founding, mayFound: count > 0, connection)
+        let variables = try await wait(settings, founding, mayFound: count > 0, connection)
         for listener in listeners { try await listener.close().get() }
-        return variables
+        if let variables { return variables }
+        // Whoever brings the data may not have finished, or may take it back.
+        complain("\(settings.wish.name) has been given data: restart it to use that, but restore in one member only")
+        while try settings.hasLog { try await Task.sleep(for: pause) }
+        return try await findPlace(settings, invocation)
     }
 
+    /// Returns nil if the member gets a log meanwhile.
     private static func wait(
-        _ wish: Replacement.Wish, _ founding: Founding, mayFound: Bool, _ connection: Connection
-    ) async throws -> [(String, String)] {
+        _ settings: Settings, _ founding: Founding, mayFound: Bool, _ connection: Connection
+    ) async throws -> [(String, String)]? {
+        let wish = settings.wish
         var surveyor = try Surveyor(connection)
         let began = ContinuousClock.now
         var (founding, replacement, said) = (founding, Replacement(wish), "")
@@ -152,6 +186,7 @@ enum MemberRun {
             let statements = await surveyor.each(founding.endpoints) { [calls = surveyor.calls] in
                 await EmptyMember.statement(at: $0, calls)
             }
+            if try settings.hasLog { return nil }
             switch founding.next(statements) {
             case .found where mayFound:
                 say("nor has any other member, so it begins a new cluster")
@@ -164,6 +199,7 @@ enum MemberRun {
                 say("nor has any other member; waiting for the first to be restored, or to begin by --bootstrap-expect")
             case .join(let unknown):
                 let view = ClusterView(await surveyor.members())
+                if try settings.hasLog { return nil }
                 switch replacement.next(view, now: .now - began) {
                 case .announce(let id, let cluster):
                     say("joining as the learner \(NumberText.hex(id))")
