@@ -85,7 +85,8 @@ import Testing
         do {
             try await etcd.withLease(.seconds(5)) { lease in
                 MainActor.assertIsolated()
-                try await etcd.revokeLease(lease.id)
+                // A renewal may notice the loss before this call returns.
+                do { try await etcd.revokeLease(lease.id) } catch { #expect(Task.isCancelled) }
                 try? await Task.sleep(for: .seconds(600))
                 if Task.isCancelled { counter.count += 1 }
             }
