@@ -83,7 +83,9 @@ extension Surveyor {
         // Their metrics have the auth revision, in which members of 3.4 can drift apart.
         var metricsURLs: [UInt64: String] = [:]
         for case (let url, .success(let metrics)) in facts.metrics where metrics.authRevision != nil {
-            metricsURLs[metrics.state.id] = url
+            // Any other may be a load balancer's.
+            let isOwn = voters.contains { $0.member == metrics.state.id && $0.url == url }
+            if isOwn || metricsURLs[metrics.state.id] == nil { metricsURLs[metrics.state.id] = url }
         }
         if withStatus || voters.contains(where: { metricsURLs[$0.member] == nil }) { metricsURLs = [:] }
         for aspect in aspects where aspect == .leases || aspect == .users {
