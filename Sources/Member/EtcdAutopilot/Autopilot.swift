@@ -92,6 +92,9 @@ package struct Autopilot {
     /// The least that another member allows to be in flight.
     private(set) var allowance: Int?
 
+    /// Any member may have the longest retention, so each gets its chance to say so before a compaction.
+    var awaitsMembers: Bool { peers.values.contains { $0.response == nil } }
+
     init(ownID: UInt64, term: UInt64) {
         self.ownID = ownID
         self.term = term
@@ -196,8 +199,7 @@ package struct Autopilot {
     // MARK: The chores
 
     private mutating func compaction(_ situation: Situation, _ pace: AutopilotPace) -> [Action] {
-        // Any member may have the longest retention, so each gets its chance to say so.
-        guard proposals.compactions == 0, peers.values.allSatisfy({ $0.response != nil }) else { return [] }
+        guard proposals.compactions == 0, !awaitsMembers else { return [] }
         // What a member needed before the last compaction says nothing about now.
         let current = conditions(situation).filter { $0.compactedRevision == situation.compactedRevision }
         guard let neediest = current.max(by: { $0.compaction.rawValue < $1.compaction.rawValue }),

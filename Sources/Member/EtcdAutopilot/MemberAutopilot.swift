@@ -254,6 +254,8 @@ package struct MemberAutopilot {
         let decisions = leader.decide(situation, pace)
         role = .leader(leader, exchanges: exchanges)
         followersAllowance = leader.allowance
+        // The request to a silent member ends by a timeout that grows with the distance.
+        if leader.awaitsMembers { forecast.restartHold(now: facts.now) }
         for decision in decisions {
             switch decision {
             case .ask(let id):

@@ -44,6 +44,9 @@ struct SpaceForecast {
         stoppedAt = used >= limit ? stoppedAt ?? now : nil
     }
 
+    /// No compaction could begin until `now`, so the wait has not proved useless.
+    mutating func restartHold(now: Int64) { stoppedAt = stoppedAt.map { _ in now } }
+
     private func projected(_ milliseconds: Int64) -> Int { used + recentlyWritten * Int(milliseconds) / Self.window }
 
     func fillsFast(_ pace: AutopilotPace) -> Bool {

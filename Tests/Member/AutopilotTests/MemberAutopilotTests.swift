@@ -4,7 +4,7 @@ import Testing
 
 @testable import EtcdAutopilot
 
-/// A follower with a quota of 1,000 bytes.
+/// A member with a quota of 1,000 bytes.
 @Suite struct MemberAutopilotTests {
     private var pilot = MemberAutopilot(
         memberID: 1, AutopilotSettings(isEnabled: true, retention: 0, wantsPromotion: false), quota: 1_000,
@@ -29,6 +29,26 @@ import Testing
             #expect(actions.contains(.defragment) == defragments)
             #expect((condition.defragmentation == .running) == (defragments || scene.facts.isDefragmenting))
         }
+    }
+
+    @Test(arguments: [100, 1_900, 5_000] as [Int64])
+    mutating func aNewLeaderHoldsWritesForAsLongAsASilentMemberDelaysTheCompaction(timeout: Int64) throws {
+        (facts.isLeader, facts.term) = (true, 2)
+        var polls: [MemberAutopilot.Poll] = []
+        var isCompacting = false
+        for now in stride(from: 0, through: timeout, by: 50) {
+            facts.cluster = .init(now: now, members: [.init(id: 1, match: 0), .init(id: 2, match: nil)])
+            facts.cluster.revision = 9
+            pilot.measure(used: 950, written: now == 0 ? 950 : 0, facts.space, now: now)
+            if now == timeout { pilot.heard(.failed, to: try #require(polls.first), now: now) }
+            for action in pilot.look(facts) {
+                if case .ask(let poll, _) = action { polls.append(poll) }
+                if case .propose(.compact, _) = action { isCompacting = true }
+            }
+            #expect(isCompacting == (now == timeout))
+            #expect(pilot.writeAllowance(facts.space, now: now) == 0)
+        }
+        #expect(pilot.writeAllowance(facts.space, now: timeout + pilot.pace.longestHold) == .max)
     }
 
     @Test mutating func applyingWaitsForACompactionButNotForEver() {
