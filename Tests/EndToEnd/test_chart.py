@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from harness import settings
+from harness.cluster import OURS
 from harness.kubeadm import Node
 from harness.machines import Network
 from harness.pods import Container, Host, Image
@@ -286,6 +287,24 @@ def test_a_member_that_may_have_data_does_not_say_that_it_is_empty(directory, fl
     assert done.returncode != 0 and complaint in done.stderr
 
 
+@pytest.mark.parametrize("voters", [1, 2, 3])
+def test_a_cluster_is_ready_with_a_majority_of_the_pods_and_an_empty_one_with_all(cluster_with, voters):
+    """So whatever was restored where, no two clusters are ready behind one service."""
+    member = cluster_with(*[OURS] * voters).leader()
+
+    def pods_it_is_ready_among() -> list[int]:
+        def status(pods: int) -> int:
+            with closing(http.client.HTTPConnection("127.0.0.1", member.port, timeout=30)) as connection:
+                connection.request("GET", f"/readyz?bootstrap-expect={pods}")
+                return connection.getresponse().status
+
+        return [pods for pods in range(1, 8) if status(pods) == 200]
+
+    assert pods_it_is_ready_among() == list(range(1, voters + 1))
+    member.put("key")
+    wait_until(lambda: pods_it_is_ready_among() == list(range(1, 2 * voters)), "a majority to be enough")
+
+
 @pytest.mark.parametrize("second_name", ["a", "b"])
 def test_a_restore_in_two_waiting_members_makes_one_cluster(member_with, directory, second_name):
     source = member_with(settings.UNDER_TEST).start()
@@ -314,11 +333,6 @@ def test_a_restore_in_two_waiting_members_makes_one_cluster(member_with, directo
         command = [settings.ETCDCTL_UNDER_TEST, f"--endpoints={clients['a']}", *words]
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
-    def readiness(voters: int) -> int:
-        with closing(http.client.HTTPConnection(clients["a"].removeprefix("http://"), timeout=30)) as connection:
-            connection.request("GET", f"/readyz?bootstrap-expect={voters}")
-            return connection.getresponse().status
-
     try:
         for name, restored in {"a": "a", "b": second_name}.items():
             restart(name)
@@ -330,11 +344,6 @@ def test_a_restore_in_two_waiting_members_makes_one_cluster(member_with, directo
             until_said(name, "has been given data")
         restart("a")
         wait_until(lambda: ctl("member", "list").count("started") == 1, "the restored member")
-
-        # A cluster waits for its voters only until it has data to serve.
-        assert [readiness(1), readiness(2)] == [200, 503]
-        assert ctl("put", "a", "1") == "OK\n"
-        wait_until(lambda: readiness(2) == 200, "readiness")
 
         restart("b")
         assert processes["b"].wait(60) != 0

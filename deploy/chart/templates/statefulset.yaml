@@ -87,7 +87,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 15
             failureThreshold: 8
-          # A learner is not ready, so no other member is evicted before it votes. Nor is a new cluster before all do.
+          # A learner is not ready, so no other member is evicted before it votes. Nor is a cluster of too few pods.
           readinessProbe:
             httpGet: {path: "/readyz?bootstrap-expect={{ int .Values.members }}", port: metrics}
             periodSeconds: 2

@@ -33,7 +33,7 @@ enum MemberRun {
         $0.isAddition = true
         $0.details = """
             Runs the etcd beside this program, with its settings from ETCD_ variables. A member that has data starts at once,
-            unless it is a cluster by itself and another one serves at --endpoints.
+            unless it is a cluster by itself and --endpoints show another cluster ID, or its own member ID.
             One without waits for a quorum at --endpoints, removes the member of its name if that is shown to be down, and
             joins as a learner; set ETCD_AUTOPILOT and ETCD_AUTOPILOT_PROMOTE to have it promoted. A new cluster begins only
             with --bootstrap-expect, and only when every endpoint is this command, waiting without data.

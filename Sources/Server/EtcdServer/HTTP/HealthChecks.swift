@@ -150,11 +150,13 @@ final class HealthChecks: Sendable {
             metrics.healthCheckTotals[kind, check.rawValue, failure == nil ? "success" : "error"].add()
         }
         let query = HTTPQuery(call.request.query)
-        // A cluster that begins with one member would keep its first writes on one disk. One that has data must serve it.
-        let voters = status.votersWhileUnused.load(ordering: .relaxed)
-        if kind == "readyz", let expected = query.first("bootstrap-expect").flatMap({ Int($0) }), voters < expected {
-            isGood = false
-            text += "[-]bootstrap failed: \(voters) of \(expected) members vote\n"
+        if kind == "readyz", let expected = query.first("bootstrap-expect").flatMap({ Int($0) }) {
+            // Of two clusters behind one service, only one can have a majority of its members. An empty one can wait for all.
+            let needed = status.isUnused.load(ordering: .relaxed) ? expected : expected / 2 + 1
+            if case let voters = status.voters.load(ordering: .relaxed), voters < needed {
+                isGood = false
+                text += "[-]bootstrap failed: \(voters) of \(expected) members vote\n"
+            }
         }
         guard isGood else { return call.respond(.plain(status: 503, text + "\n")) }
         let isVerbose = query.first("verbose") != nil

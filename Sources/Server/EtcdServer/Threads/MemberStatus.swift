@@ -29,8 +29,10 @@ final class MemberStatus: Sendable {
     let isDisputed = Atomic<Bool>(false)
     /// Whether this member is a learner.
     let isLearner = Atomic<Bool>(false)
-    /// How many members vote, while no key has ever been written; `Int.max` after that.
-    let votersWhileUnused = Atomic<Int>(0)
+    /// How many members vote.
+    let voters = Atomic<Int>(0)
+    /// Whether no key has ever been written.
+    let isUnused = Atomic<Bool>(true)
     /// Whether a linearizable read may take the published view without asking, as of the last turn.
     let readsAtOnce = Atomic<Bool>(false)
     private let clusterVersionNumber = Atomic<Int>(0)

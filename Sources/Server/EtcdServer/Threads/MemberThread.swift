@@ -371,9 +371,8 @@ final class MemberThread: @unchecked Sendable {
         status.appliedIndex.store(core.appliedIndex, ordering: .releasing)
         status.committedIndex.store(core.committedIndex, ordering: .relaxed)
         status.isLearner.store(applier.cluster.members[status.memberID]?.isLearner ?? false, ordering: .relaxed)
-        let isUnused = applier.store.currentRevision <= 1
-        let voters = isUnused ? applier.cluster.members.values.count { !$0.isLearner } : .max
-        status.votersWhileUnused.store(voters, ordering: .relaxed)
+        status.voters.store(applier.cluster.members.values.count { !$0.isLearner }, ordering: .relaxed)
+        status.isUnused.store(applier.store.currentRevision <= 1, ordering: .relaxed)
         status.pendingProposals.store(loop.waitingRequests, ordering: .relaxed)
         status.slowReadRounds.store(core.slowReadRounds, ordering: .relaxed)
         status.failedReadRounds.store(core.failedReadRounds, ordering: .relaxed)
