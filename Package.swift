@@ -283,11 +283,15 @@ let networkTargets = group(
                 .product(name: "X509", package: "swift-certificates"),
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
-        library("EtcdSockets", ["EtcdResolver", "EtcdThreads"] + nio),
-        library("EtcdHTTPClient", ["EtcdInvariants", "EtcdSockets"] + nio),
+        library("EtcdTunnel", ["EtcdGoText", .product(name: "NIOCore", package: "swift-nio")]),
+        library("EtcdSockets", ["EtcdResolver", "EtcdThreads", "EtcdTunnel"] + nio),
+        library("EtcdHTTPClient", ["EtcdGoText", "EtcdInvariants", "EtcdSockets", "EtcdTunnel"] + nio),
         library(
             "EtcdBucket",
-            ["EtcdFileText", "EtcdGoText", "EtcdHTTPClient", "EtcdInvariants", "EtcdObjectStore", "EtcdTLS", crypto]
+            [
+                "EtcdFileText", "EtcdGoText", "EtcdHTTPClient", "EtcdInvariants", "EtcdObjectStore", "EtcdTLS",
+                "EtcdTunnel", crypto,
+            ]
                 + nio),
         library("EtcdFlowControl", [.product(name: "NIOCore", package: "swift-nio")]),
         library(
@@ -314,7 +318,7 @@ let networkTargets = group(
                 .product(name: "SwiftASN1", package: "swift-asn1"),
                 .product(name: "X509", package: "swift-certificates"),
             ] + nio),
-        tests("BucketTests", ["EtcdBucket", "EtcdObjectStore", "TestSupport"] + nio),
+        tests("BucketTests", ["EtcdBucket", "EtcdObjectStore", "EtcdTunnel", "TestSupport"] + nio),
         tests("SocketsTests", ["EtcdSockets"] + nio),
         tests(
             "GRPCTests",
@@ -335,7 +339,7 @@ let clientTargets = group(
         .target(
             name: "EtcdClient",
             dependencies: [
-                "EtcdMessages", "EtcdRPCClient", "EtcdResolver", "EtcdTLS", "EtcdWireFormat", log,
+                "EtcdMessages", "EtcdRPCClient", "EtcdResolver", "EtcdTLS", "EtcdTunnel", "EtcdWireFormat", log,
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "Metrics", package: "swift-metrics"),
@@ -500,7 +504,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcdctl",
             [
-                "EtcdBackend", "EtcdDataDirectory", "EtcdResolver",
+                "EtcdBackend", "EtcdDataDirectory", "EtcdResolver", "EtcdTunnel",
                 "EtcdChecksum", "EtcdDisk", "EtcdInspection", "EtcdKubernetes", "EtcdReports", "EtcdUsage",
                 "EtcdClient", "EtcdCommandLine", "EtcdGoText", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP",
                 "EtcdMembership", "EtcdTLS", .product(name: "NIOSSL", package: "swift-nio-ssl"),

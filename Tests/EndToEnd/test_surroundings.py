@@ -48,6 +48,19 @@ def test_peers_find_each_other_by_names(directory, case, name):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize("case", [
+    "only the proxy knows the name", "the name server is silent", "a firewall drops packets",
+    "the proxy is not needed", "the proxy refuses", "the proxy is silent", "the variables are malformed"])
+def test_a_proxy_leads_to_members_that_cannot_be_reached_without_it(directory, case, scheme):
+    namespaces = ["unshare", "--net", "--mount", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+    script = Path(__file__).parent / "harness" / "proxied_peers.py"
+    done = subprocess.run(
+        [*namespaces, sys.executable, str(script), case, scheme, str(directory), settings.UNDER_TEST],
+        capture_output=True, text=True, timeout=300, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 def test_a_failed_start_logs_a_fatal_line(member_with):
     member = member_with(settings.UNDER_TEST)
     member.data_dir.parent.mkdir(parents=True, exist_ok=True)

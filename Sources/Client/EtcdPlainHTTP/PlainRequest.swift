@@ -34,8 +34,10 @@ package struct PlainRequest: Sendable {
         let securing = try await securing(tls)
         let connection: HTTPConnection
         do {
-            connection = try await HTTPRoute(to: address, tls: securing).connect(timeout: TimeAmount(connectTimeout))
-                .get()
+            connection = try await HTTPRoute(toMember: address, tls: securing).connect(
+                timeout: TimeAmount(connectTimeout)
+            )
+            .get()
         } catch {
             throw NotSent(cause: error)
         }

@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdObjectStore
 import FoundationEssentials
 

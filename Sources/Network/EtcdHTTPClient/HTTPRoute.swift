@@ -1,4 +1,6 @@
+import EtcdGoText
 import EtcdSockets
+import EtcdTunnel
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -12,7 +14,7 @@ package struct HTTPRoute: Sendable {
 
         var text: String {
             switch self {
-            case .host(let host, let port): host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+            case .host(let host, let port): URLParts.authority(host, port)
             case .socket(let path): path
             }
         }
@@ -40,11 +42,18 @@ package struct HTTPRoute: Sendable {
     private let server: Address
     private let tls: TLSHandlers?
     private let proxy: Proxy?
+    private var isMember = false
 
     package init(to server: Address, tls: TLSHandlers?, through proxy: Proxy? = nil) {
         self.server = server
         self.tls = tls
         self.proxy = proxy
+    }
+
+    /// Directly, or else through the environment's proxy.
+    package init(toMember server: Address, tls: TLSHandlers?) {
+        self.init(to: server, tls: tls)
+        isMember = true
     }
 
     /// Succeeds before the TLS handshake, whose failure is that of the first request.
@@ -57,25 +66,38 @@ package struct HTTPRoute: Sendable {
         -> EventLoopFuture<HTTPConnection>
     {
         Self.loop.flatSubmit {
-            let bootstrap = ClientBootstrap(group: Self.loop).connectTimeout(timeout)
-                // Some requests have no timeout, so a server that has vanished must be noticed.
-                .channelOption(.socketOption(.so_keepalive), value: 1)
-                .channelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture {
-                        let pipeline = channel.pipeline.syncOperations
-                        try pipeline.addHandlers(try proxy?.tls?() ?? [])
-                        if let proxy, tls != nil { try pipeline.addHandler(ProxyTunnel(proxy, to: server)) }
-                        try pipeline.addHandlers(try tls?() ?? [])
-                        try pipeline.addHTTPClientHandlers()
-                        try pipeline.addHandler(Exchange(timeout: stallTimeout))
-                    }
+            let setUp: @Sendable (any Channel) throws -> Void = { channel in
+                let pipeline = channel.pipeline.syncOperations
+                try pipeline.addHandlers(try proxy?.tls?() ?? [])
+                if let proxy, tls != nil {
+                    try pipeline.addHandler(
+                        ProxyTunnel(proxy.address.text, authorization: proxy.authorization, to: server.text))
                 }
-            let connecting =
-                switch proxy?.address ?? server {
+                try pipeline.addHandlers(try tls?() ?? [])
+                try pipeline.addHTTPClientHandlers()
+                try pipeline.addHandler(Exchange(timeout: stallTimeout))
+            }
+            func open(_ address: Address, _ initializer: @escaping ProxyFallback.Initializer) -> EventLoopFuture<
+                any Channel
+            > {
+                let bootstrap = ClientBootstrap(group: Self.loop).connectTimeout(timeout)
+                    // Some requests have no timeout, so a server that has vanished must be noticed.
+                    .channelOption(.socketOption(.so_keepalive), value: 1)
+                    .channelInitializer(initializer)
+                return switch address {
                 case .host(let host, let port) where awaitsLookup:
                     Self.names.connectAfterLookup(bootstrap, host: host, port: port, healthy: healthy)
                 case .host(let host, let port): Self.names.connect(bootstrap, host: host, port: port)
                 case .socket(let path): bootstrap.connect(unixDomainSocketPath: path)
+                }
+            }
+            let connecting =
+                if isMember, case .host(let host, let port) = server {
+                    ProxyFallback.connect(
+                        to: host, port: port, isSecure: tls != nil, on: Self.loop, timeout: timeout, setUp: setUp
+                    ) { open(.host($0, port: $1), $2) }
+                } else {
+                    open(proxy?.address ?? server) { channel in Self.loop.makeCompletedFuture { try setUp(channel) } }
                 }
             return connecting.flatMapThrowing { channel in
                 let exchange = try channel.pipeline.syncOperations.handler(type: Exchange.self)

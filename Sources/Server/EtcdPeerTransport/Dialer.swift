@@ -39,31 +39,37 @@ package struct Dialer {
         let tls = isSecure ? tls : nil
         // A certificate names a host, and a Unix domain socket is on this one.
         let host = url.scheme == .https ? url.host : "localhost"
+        let setUp: @Sendable (any Channel) throws -> Void = { channel in
+            try tls?.secure(channel, host: host, timeout: handshakeTimeout ?? timeout)
+            try channel.pipeline.syncOperations.addHTTPClientHandlers()
+            if let handler { try channel.pipeline.syncOperations.addHandler(handler) }
+        }
         let connect = { @Sendable in
-            let bootstrap = ClientBootstrap(group: loop)
-                .connectTimeout(timeout)
-                .channelOption(.socketOption(.so_keepalive), value: 1)
-                // The selector reports what is left after one read, so asking again at once would be a wasted system
-                // call.
-                .channelOption(.maxMessagesPerRead, value: 1)
-                .channelOption(.recvAllocator, value: Self.receiveBuffers)
-                .channelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture {
-                        try tls?.secure(channel, host: host, timeout: handshakeTimeout ?? timeout)
-                        try channel.pipeline.syncOperations.addHTTPClientHandlers()
-                        if let handler { try channel.pipeline.syncOperations.addHandler(handler) }
-                    }
-                }
-            return open(bootstrap, url)
+            switch url.scheme {
+            case .unix, .unixs:
+                bootstrap { channel in loop.makeCompletedFuture { try setUp(channel) } }
+                    .connect(unixDomainSocketPath: url.host)
+            case .http, .https:
+                ProxyFallback.connect(
+                    to: url.host, port: url.port, isSecure: isSecure, on: loop, timeout: timeout, setUp: setUp
+                ) { open(bootstrap($2), host: $0, port: $1) }
+            }
         }
         return tls == nil ? connect() : TLSDialler.secured(on: loop, connect)
     }
 
-    private func open(_ bootstrap: ClientBootstrap, _ url: ServiceURL) -> EventLoopFuture<any Channel> {
-        switch url.scheme {
-        case .unix, .unixs: return bootstrap.connect(unixDomainSocketPath: url.host)
-        case .http, .https: break
-        }
+    private func bootstrap(_ initializer: @escaping ProxyFallback.Initializer) -> ClientBootstrap {
+        ClientBootstrap(group: loop)
+            .connectTimeout(timeout)
+            .channelOption(.socketOption(.so_keepalive), value: 1)
+            // The selector reports what is left after one read, so asking again at once would be a wasted system
+            // call.
+            .channelOption(.maxMessagesPerRead, value: 1)
+            .channelOption(.recvAllocator, value: Self.receiveBuffers)
+            .channelInitializer(initializer)
+    }
+
+    private func open(_ bootstrap: ClientBootstrap, host: String, port: Int) -> EventLoopFuture<any Channel> {
         for (option, value) in TCPKeepalive.options() {
             _ = bootstrap.channelOption(.tcpOption(NIOBSDSocket.Option(rawValue: option)), value: .init(value))
         }
@@ -72,8 +78,8 @@ package struct Dialer {
         } catch {
             return loop.makeFailedFuture(error)
         }
-        guard awaitsLookup else { return names.connect(bootstrap, host: url.host, port: url.port) }
-        return names.connectAfterLookup(bootstrap, host: url.host, port: url.port)
+        guard awaitsLookup else { return names.connect(bootstrap, host: host, port: port) }
+        return names.connectAfterLookup(bootstrap, host: host, port: port)
     }
 
     /// Whether `error` says that nothing listens at any address of the host.

@@ -1,4 +1,5 @@
 import EtcdObjectStore
+import EtcdTunnel
 import Testing
 
 @testable import EtcdBucket
@@ -101,9 +102,9 @@ struct SettingsTests {
         ("192.0.2.0/-1,/, ,", "192.0.2.0", true),
     ])
     func exceptionsToTheProxy(list: String, host: String, isProxied: Bool) throws {
-        let proxies = Proxies(["https_proxy": "proxy:3128", "NO_PROXY": list])
+        let proxies = Proxies { ["HTTPS_PROXY": "", "https_proxy": "proxy:3128", "NO_PROXY": list][$0] }
         let found = try proxies.proxy(for: Endpoint("https://" + host, setting: ""))
-        #expect(found?.endpoint.authority == (isProxied ? "proxy:3128" : nil))
+        #expect(found?.authority == (isProxied ? "proxy:3128" : nil))
     }
 
     @Test func endpoints() throws {

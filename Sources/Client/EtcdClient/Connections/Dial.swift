@@ -10,7 +10,7 @@ final class Dial {
     /// How long an attempt that has timed out may still succeed: gRPC's connect timeout, which etcd's client never shortens.
     private static let maximumTimeout = TimeAmount.seconds(20)
     /// How long an address has before the next one is tried in parallel, as the RFC recommends.
-    private static let headStart = TimeAmount.milliseconds(250)
+    static let headStart = TimeAmount.milliseconds(250)
 
     private let endpoint: Endpoint
     private let configuration: Configuration

@@ -1,4 +1,5 @@
 internal import EtcdResolver
+internal import EtcdTunnel
 internal import NIOCore
 internal import NIOPosix
 
@@ -7,8 +8,13 @@ final class Network: Surroundings {
     private let loop: any EventLoop
     private let configuration: Configuration
     private let protocolName: String
+    private let proxies: Proxies
 
-    init(on loop: any EventLoop, _ configuration: Configuration, speaking protocolName: String = "h2") {
+    init(
+        on loop: any EventLoop, _ configuration: Configuration, speaking protocolName: String = "h2",
+        proxies: Proxies = .environment
+    ) {
+        self.proxies = proxies
         self.protocolName = protocolName
         self.loop = loop
         self.configuration = configuration
@@ -38,21 +44,61 @@ final class Network: Surroundings {
 
     func findRoutes(to endpoint: Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void) {
         let tls = configuration.isSecure(endpoint) ? configuration.tls ?? TLS() : nil
+        let proxy = tunnel(to: endpoint)
         let found = NIOLoopBound(found, eventLoop: loop)
         let work: @Sendable () -> Void = { [loop, protocolName] in
-            let result = Result<[SocketRoute], any Error> {
+            loop.makeCompletedFuture {
                 let handlers = try tls?.dialling(host: endpoint.serverName, protocols: [protocolName])
-                return try Self.addresses(of: endpoint).map { SocketRoute(address: $0, tls: handlers, loop: loop) }
+                func routes(_ address: Endpoint.Address, _ handlers: SocketRoute.Handlers?) throws -> [SocketRoute] {
+                    try Self.addresses(address).map {
+                        SocketRoute(address: loop.makeSucceededFuture($0), handlers: handlers, loop: loop)
+                    }
+                }
+                guard let (server, host, port) = proxy else {
+                    return loop.makeSucceededFuture(try routes(endpoint.address, handlers))
+                }
+                let direct = Self.addressesSoon(endpoint.address, on: loop)
+                let tunnels = try? routes(.host(server.host, port: server.port)) {
+                    try [ProxyTunnel(server, to: host, port: port)] + (handlers?() ?? [])
+                }
+                // The proxy comes last, so that one which is set for the web stands before no member that can be reached.
+                return direct.map {
+                    $0.map { SocketRoute(address: $0, handlers: handlers, loop: loop) } + (tunnels ?? [])
+                }
             }
-            loop.execute { found.value(result.map { $0 }.mapError { EtcdError(.unavailable, SocketWire.reason($0)) }) }
+            .flatMap { $0 }
+            .whenComplete { (result: Result<[SocketRoute], any Error>) in
+                loop.execute {
+                    found.value(result.map { $0 }.mapError { EtcdError(.unavailable, SocketWire.reason($0)) })
+                }
+            }
         }
         // Resolving names and reading TLS files may block.
         let isName = endpoint.host.map { (try? SocketAddress(ipAddress: $0, port: 0)) == nil } ?? false
-        if isName || tls != nil { NameService.apart(work) } else { work() }
+        if isName || tls != nil || proxy != nil { NameService.apart(work) } else { work() }
     }
 
-    private static func addresses(of endpoint: Endpoint) throws -> [SocketAddress] {
-        switch endpoint.address {
+    /// As in gRPC for Go, `HTTPS_PROXY` counts without TLS, too.
+    private func tunnel(to endpoint: Endpoint) -> (Proxies.Proxy, host: String, port: Int)? {
+        guard case .host(let host, let port) = endpoint.address else { return nil }
+        return (try? proxies.proxy(for: host, port: port, isSecure: true)).map { ($0, host, port) }
+    }
+
+    /// Behind a proxy, name servers may be silent. After a head start, the first address is promised instead of waited for.
+    private static func addressesSoon(_ address: Endpoint.Address, on loop: any EventLoop)
+        -> EventLoopFuture<[EventLoopFuture<SocketAddress>]>
+    {
+        let lookup = loop.makePromise(of: [SocketAddress].self)
+        let known = loop.makePromise(of: [EventLoopFuture<SocketAddress>].self)
+        let first = lookup.futureResult.map(\.first).unwrap(orError: EtcdError(.unavailable, "no address"))
+        lookup.futureResult.whenComplete { known.succeed((try? $0.get())?.map(loop.makeSucceededFuture) ?? [first]) }
+        loop.scheduleTask(in: Dial.headStart) { known.succeed([first]) }
+        NameService.apart { lookup.completeWith(Result { try addresses(address) }) }
+        return known.futureResult
+    }
+
+    private static func addresses(_ address: Endpoint.Address) throws -> [SocketAddress] {
+        switch address {
         case .socket(let path): [try SocketAddress(unixDomainSocketPath: path)]
         case .host(let host, let port):
             try (try? SocketAddress(ipAddress: host, port: port)).map { [$0] } ?? resolve(host, port)
@@ -79,6 +125,8 @@ extension Surroundings {
     package func ofHealthCheck(at endpoint: Etcd.Endpoint, tls: Etcd.TLS?, speaking name: String) -> any Surroundings {
         var configuration = Configuration(endpoints: [endpoint])
         configuration.tls = tls
-        return Network(on: MultiThreadedEventLoopGroup.singleton.next(), configuration, speaking: name)
+        // A proxy must not respond for an instance that is down.
+        return Network(
+            on: MultiThreadedEventLoopGroup.singleton.next(), configuration, speaking: name, proxies: Proxies())
     }
 }

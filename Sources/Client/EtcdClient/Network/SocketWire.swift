@@ -9,16 +9,19 @@ internal import NIOPosix
     internal import Darwin
 #endif
 
-/// An address, and the TLS handlers for connections to it.
+/// An address, and the handlers of a tunnel or of TLS for connections to it.
 struct SocketRoute: Route, Sendable {
-    let address: SocketAddress
-    let tls: (@Sendable () throws -> [any ChannelHandler])?
+    typealias Handlers = @Sendable () throws -> [any ChannelHandler]
+
+    /// Its lookup may still be under way.
+    let address: EventLoopFuture<SocketAddress>
+    let handlers: Handlers?
     let loop: any EventLoop
 
     func dial(for user: any WireUser) -> any Wire {
         let wire = SocketWire(user: user)
         // Deferred, so that the caller has the wire first.
-        loop.execute { wire.connect(self) }
+        loop.execute { address.whenComplete { wire.connect(self, $0) } }
         return wire
     }
 }
@@ -33,18 +36,20 @@ final class SocketWire: Wire, ChannelInboundHandler, @unchecked Sendable {
 
     init(user: any WireUser) { self.user = user }
 
-    func connect(_ route: SocketRoute) {
+    func connect(_ route: SocketRoute, _ found: Result<SocketAddress, any Error>) {
         guard user != nil else { return }
+        let address: SocketAddress
+        do { address = try found.get() } catch { return end(Self.reason(error)) }
         ClientBootstrap(group: route.loop)
             // ``Dial`` enforces the timeout.
             .connectTimeout(.hours(1))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandlers((route.tls?() ?? []) + [self])
+                    try channel.pipeline.syncOperations.addHandlers((route.handlers?() ?? []) + [self])
                 }
             }
-            .connect(to: route.address)
+            .connect(to: address)
             .whenFailure { self.end(Self.reason($0)) }
     }
 

@@ -2,6 +2,7 @@ import EtcdClient
 import EtcdCommandLine
 import EtcdMessages
 import EtcdRPCClient
+import EtcdTunnel
 
 /// A call that bypasses the client, whose startup takes longer than the call. Anything more complex is left to the
 /// client.
@@ -9,12 +10,13 @@ struct DirectCall {
     private let host: String
     private let port: Int
 
-    /// Nil if the call needs endpoint selection, TLS or authentication.
+    /// Nil if the call needs endpoint selection, TLS or authentication, or may need a proxy.
     init?(_ configuration: Etcd.Configuration) {
         guard
             configuration.tls == nil, configuration.credentials == nil, configuration.token == nil,
             configuration.endpoints.count == 1, configuration.endpoints[0].isSecure != true,
-            case .host(let host, let port) = configuration.endpoints[0].address
+            case .host(let host, let port) = configuration.endpoints[0].address,
+            (try? Proxies.environment.proxy(for: host, port: port, isSecure: true)) == nil
         else { return nil }
         (self.host, self.port) = (host, port)
     }

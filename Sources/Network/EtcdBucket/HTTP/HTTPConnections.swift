@@ -1,6 +1,7 @@
 import EtcdHTTPClient
 import EtcdObjectStore
 import EtcdTLS
+import EtcdTunnel
 import Glibc
 import NIOCore
 import NIOHTTP1
@@ -134,7 +135,7 @@ final class HTTPConnections: Sendable {
         let securing =
             endpoint.isSecure
             ? try tls.dialling(endpoint.host, settings: settings, texts: [:], protocols: ["http/1.1"]) : nil
-        let server = proxy?.endpoint ?? endpoint
+        let server = proxy.map { Endpoint(isSecure: false, host: $0.host, port: $0.port) } ?? endpoint
         let route = HTTPRoute(
             to: .host(endpoint.host, port: endpoint.port), tls: securing,
             through: proxy.map { .init(.host(server.host, port: server.port), authorization: $0.authorization) })
@@ -146,6 +147,16 @@ final class HTTPConnections: Sendable {
         } catch {
             connecting.whenSuccess { $0.close() }
             throw HTTPFailure(error, from: server, mayHaveArrived: false).error
+        }
+    }
+}
+
+extension Proxies {
+    func proxy(for endpoint: Endpoint) throws(ObjectStoreError) -> Proxy? {
+        do {
+            return try proxy(for: endpoint.host, port: endpoint.port, isSecure: endpoint.isSecure)
+        } catch {
+            throw ObjectStoreError(.permanent, error.description)
         }
     }
 }

@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdObjectStore
 
 /// A response to ListObjectsV2.

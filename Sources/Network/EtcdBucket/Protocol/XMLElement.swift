@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// As much of XML as S3's responses use. Attributes are skipped, and a document type is refused, so no entity can be defined.
 struct XMLElement: Equatable {
     /// S3's deepest document has four levels.

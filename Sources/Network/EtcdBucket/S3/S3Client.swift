@@ -2,6 +2,7 @@ import Crypto
 import EtcdGoText
 import EtcdInvariants
 import EtcdObjectStore
+import EtcdTunnel
 import FoundationEssentials
 import NIOHTTP1
 import Synchronization
@@ -75,7 +76,7 @@ final class S3Client: Sendable {
     var route: String {
         let settings = credentials.settings
         let server = settings.endpoint(bucket: bucket, region: settings.region)
-        let proxy = (try? settings.proxies.proxy(for: server)).map { " through \($0.endpoint.authority)" }
+        let proxy = (try? settings.proxies.proxy(for: server)).map { " through \($0.authority)" }
         return (server.isSecure ? "https://" : "http://") + server.authority + (proxy ?? "")
     }
 

@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdObjectStore
 
 /// An HTTP server, with the path under which it serves.
@@ -22,18 +23,11 @@ extension Endpoint {
     init(_ text: String, setting: String) throws(ObjectStoreError) {
         let invalid = ObjectStoreError(.permanent, "\(setting) must be https://host[:port] or http://host[:port]")
         guard let (scheme, authority, path) = URLParts.split(text), ["http", "https"].contains(scheme),
-            path.isEmpty || URLParts.isName(path, besides: "/-_.~")
+            path.isEmpty || URLParts.isName(path, besides: "/-_.~"),
+            let (host, port) = URLParts.hostAndPort(authority[...], defaultPort: scheme == "https" ? 443 : 80)
         else { throw invalid }
-        var (host, port) = (authority[...], scheme == "https" ? 443 : 80)
-        if !authority.hasSuffix("]"), let colon = authority.lastIndex(of: ":") {
-            guard let number = UInt16(authority[colon...].dropFirst()), number > 0 else { throw invalid }
-            (host, port) = (authority[..<colon], Int(number))
-        }
-        let isBracketed = host.first == "[" && host.last == "]"
-        if isBracketed { host = host.dropFirst().dropLast() }
-        guard URLParts.isName(host, besides: isBracketed ? ":." : ".-_") else { throw invalid }
         self.init(
-            isSecure: scheme == "https", host: host.lowercased(), port: port,
+            isSecure: scheme == "https", host: host, port: port,
             path: path.split(separator: "/").map { "/" + $0 }.joined())
     }
 }

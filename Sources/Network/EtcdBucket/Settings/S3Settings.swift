@@ -1,5 +1,6 @@
 import EtcdGoText
 import EtcdObjectStore
+import EtcdTunnel
 
 /// What AWS's variables and files say, with the precedence of AWS's own tools.
 struct S3Settings: Sendable {
@@ -90,7 +91,7 @@ struct S3Settings: Sendable {
         }
         self.addressing = addressing
         caBundle = setting("ca_bundle")
-        proxies = Proxies(variables)
+        proxies = Proxies { variables[$0] }
         encryption = try Self.encryption(setting("s3_sse"), key: setting("s3_sse_kms_key_id"))
         usesFIPS = isSet("use_fips_endpoint")
         usesDualStack = isSet("use_dualstack_endpoint")

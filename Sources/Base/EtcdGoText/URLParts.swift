@@ -1,8 +1,7 @@
-import EtcdGoText
-
-enum URLParts {
+/// The parts of a URL that names a server.
+package enum URLParts {
     /// The scheme in lower case, and the path with its leading slash.
-    static func split(_ text: String) -> (scheme: String, authority: String, path: String)? {
+    package static func split(_ text: String) -> (scheme: String, authority: String, path: String)? {
         let scheme = text.utf8.prefix { $0 != UInt8(ascii: ":") }
         guard text.utf8.dropFirst(scheme.count).starts(with: "://".utf8) else { return nil }
         let rest = text.utf8.dropFirst(scheme.count + 3)
@@ -13,13 +12,29 @@ enum URLParts {
         )
     }
 
+    /// The host is in lower case, and without the brackets of an IPv6 address. Nil if `authority` is malformed.
+    package static func hostAndPort(_ authority: Substring, defaultPort: Int) -> (host: String, port: Int)? {
+        var (host, port) = (authority, defaultPort)
+        if !authority.hasSuffix("]"), let colon = authority.lastIndex(of: ":") {
+            guard let number = UInt16(authority[colon...].dropFirst()), number > 0 else { return nil }
+            (host, port) = (authority[..<colon], Int(number))
+        }
+        let isBracketed = host.first == "[" && host.last == "]"
+        if isBracketed { host = host.dropFirst().dropLast() }
+        return isName(host, besides: isBracketed ? ":." : ".-_") ? (host.lowercased(), port) : nil
+    }
+
+    package static func authority(_ host: String, _ port: Int) -> String {
+        host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+    }
+
     /// Whether `text` is not empty, and has only ASCII letters, digits and the characters of `besides`.
-    static func isName(_ text: some StringProtocol, besides: String) -> Bool {
+    package static func isName(_ text: some StringProtocol, besides: String) -> Bool {
         !text.isEmpty && text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || besides.contains($0)) }
     }
 
     /// Nil if an escape is malformed or the result is not UTF-8.
-    static func unescaped(_ text: String, plusIsSpace: Bool = false) -> String? {
+    package static func unescaped(_ text: String, plusIsSpace: Bool = false) -> String? {
         var (rest, bytes) = (Array(text.utf8)[...], [UInt8]())
         while let byte = rest.popFirst() {
             if byte == UInt8(ascii: "%") {
@@ -35,7 +50,7 @@ enum URLParts {
     }
 
     /// A query or a form, in the canonical order of a signature.
-    static func query(_ items: [String: String]) -> String {
+    package static func query(_ items: [String: String]) -> String {
         let escaped = items.map { (URLText.escaped($0.key.utf8), URLText.escaped($0.value.utf8)) }
         return escaped.sorted { $0 < $1 }.map { "\($0)=\($1)" }.joined(separator: "&")
     }
