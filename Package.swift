@@ -285,7 +285,7 @@ let networkTargets = group(
             ]),
         library("EtcdTunnel", ["EtcdGoText", .product(name: "NIOCore", package: "swift-nio")]),
         library("EtcdSockets", ["EtcdResolver", "EtcdThreads", "EtcdTunnel"] + nio),
-        library("EtcdHTTPClient", ["EtcdGoText", "EtcdInvariants", "EtcdSockets", "EtcdTunnel"] + nio),
+        library("EtcdHTTPClient", ["EtcdInvariants", "EtcdSockets", "EtcdTunnel"] + nio),
         library(
             "EtcdBucket",
             [
@@ -319,7 +319,7 @@ let networkTargets = group(
                 .product(name: "X509", package: "swift-certificates"),
             ] + nio),
         tests("BucketTests", ["EtcdBucket", "EtcdObjectStore", "EtcdTunnel", "TestSupport"] + nio),
-        tests("SocketsTests", ["EtcdSockets"] + nio),
+        tests("SocketsTests", ["EtcdSockets", "EtcdTunnel", "TestSupport"] + nio),
         tests(
             "GRPCTests",
             ["CEtcdNGHTTP2", "EtcdRPC", "EtcdSockets", "EtcdWireFormat", "TestSupport", nioEmbedded]

@@ -50,14 +50,17 @@ def test_peers_find_each_other_by_names(directory, case, name):
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize("case", [
-    "only the proxy knows the name", "the name server is silent", "a firewall drops packets",
-    "the proxy is not needed", "the proxy refuses", "the proxy is silent", "the variables are malformed"])
+    "only the proxy knows the name", "the name server is silent", "a firewall drops packets", "SOCKS", "TLS to the proxy",
+    "the proxy is not needed", "the proxy refuses", "the proxy is silent", "the proxy has no address",
+    "the variables are malformed"])
 def test_a_proxy_leads_to_members_that_cannot_be_reached_without_it(directory, case, scheme):
     namespaces = ["unshare", "--net", "--mount", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+    authority = Authority(directory / "certificates")
+    shown = authority.issue("proxy", hosts=("127.0.0.1",))
     script = Path(__file__).parent / "harness" / "proxied_peers.py"
     done = subprocess.run(
-        [*namespaces, sys.executable, str(script), case, scheme, str(directory), settings.UNDER_TEST],
-        capture_output=True, text=True, timeout=300, check=False)
+        [*namespaces, sys.executable, str(script), case, scheme, str(directory), settings.UNDER_TEST,
+         shown.cert_file, shown.key_file, authority.cert_file], capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -26,8 +26,6 @@ package struct HTTPConnection: Sendable {
     private static let handshakeTimeout = TimeAmount.seconds(30)
 
     let exchange: NIOLoopBound<Exchange>
-    /// A proxy that reads the requests, which is not the case in a tunnel.
-    let forwardingProxy: HTTPRoute.Proxy?
     package let address: SocketAddress?
 
     /// Whether any of the last request may have left. Before the TLS handshake is over, nothing has.
@@ -36,12 +34,7 @@ package struct HTTPConnection: Sendable {
 
     /// `head` must have a `Host` field.
     package func send(_ head: HTTPRequestHead, body: [UInt8], isRepeated: Bool = false) {
-        var head = head
-        if let forwardingProxy {
-            head.uri = "http://" + (head.headers.first(name: "host") ?? "") + head.uri
-            if let value = forwardingProxy.authorization { head.headers.add(name: "proxy-authorization", value: value) }
-        }
-        exchange.eventLoop.execute { [head] in exchange.value.send(head, body: body, isRepeated: isRepeated) }
+        exchange.eventLoop.execute { exchange.value.send(head, body: body, isRepeated: isRepeated) }
     }
 
     /// What has arrived since the last call, as soon as there is something.

@@ -1,4 +1,3 @@
-import EtcdGoText
 import EtcdSockets
 import EtcdTunnel
 import NIOCore
@@ -11,28 +10,10 @@ package struct HTTPRoute: Sendable {
         /// Without the brackets of an IPv6 address.
         case host(String, port: Int)
         case socket(path: String)
-
-        var text: String {
-            switch self {
-            case .host(let host, let port): URLParts.authority(host, port)
-            case .socket(let path): path
-            }
-        }
     }
 
-    package struct Proxy: Sendable {
-        var address: Address
-        /// The value of `Proxy-Authorization`.
-        var authorization: String?
-        var tls: TLSHandlers?
-
-        package init(_ address: Address, authorization: String? = nil, tls: TLSHandlers? = nil) {
-            self.address = address
-            self.authorization = authorization
-            self.tls = tls
-        }
-    }
-
+    /// With the handlers for TLS to the proxy itself.
+    package typealias Proxy = (server: Proxies.Proxy, tls: TLSHandlers?)
     package typealias TLSHandlers = @Sendable () throws -> [any ChannelHandler]
 
     /// A loop of its own, so that TLS for a large object takes no time from those that serve clients.
@@ -66,20 +47,20 @@ package struct HTTPRoute: Sendable {
         -> EventLoopFuture<HTTPConnection>
     {
         Self.loop.flatSubmit {
-            let setUp: @Sendable (any Channel) throws -> Void = { channel in
+            let setUp: ProxyFallback.SetUp = { channel, forwarding in
                 let pipeline = channel.pipeline.syncOperations
                 try pipeline.addHandlers(try proxy?.tls?() ?? [])
-                if let proxy, tls != nil {
-                    try pipeline.addHandler(
-                        ProxyTunnel(proxy.address.text, authorization: proxy.authorization, to: server.text))
+                if let proxy, tls != nil, case .host(let host, let port) = server {
+                    try pipeline.addHandler(ProxyTunnel(ProxyHandshake(proxy.server, to: host, port: port)))
                 }
                 try pipeline.addHandlers(try tls?() ?? [])
                 try pipeline.addHTTPClientHandlers()
+                if let forwarding {
+                    try pipeline.addHandler(ForwardedRequests(authorization: forwarding.authorization))
+                }
                 try pipeline.addHandler(Exchange(timeout: stallTimeout))
             }
-            func open(_ address: Address, _ initializer: @escaping ProxyFallback.Initializer) -> EventLoopFuture<
-                any Channel
-            > {
+            let open = { (address: Address, initializer: @escaping ProxyFallback.Initializer) in
                 let bootstrap = ClientBootstrap(group: Self.loop).connectTimeout(timeout)
                     // Some requests have no timeout, so a server that has vanished must be noticed.
                     .channelOption(.socketOption(.so_keepalive), value: 1)
@@ -95,14 +76,19 @@ package struct HTTPRoute: Sendable {
                 if isMember, case .host(let host, let port) = server {
                     ProxyFallback.connect(
                         to: host, port: port, isSecure: tls != nil, on: Self.loop, timeout: timeout, setUp: setUp
-                    ) { open(.host($0, port: $1), $2) }
+                    ) { host, port, hasTLS, initializer in
+                        let unknown = HTTPConnection.Broken(description: "only members use a proxy with TLS")
+                        return hasTLS ? Self.loop.makeFailedFuture(unknown) : open(.host(host, port: port), initializer)
+                    }
                 } else {
-                    open(proxy?.address ?? server) { channel in Self.loop.makeCompletedFuture { try setUp(channel) } }
+                    open(proxy.map { .host($0.server.host, port: $0.server.port) } ?? server) { channel in
+                        Self.loop.makeCompletedFuture { try setUp(channel, tls == nil ? proxy?.server : nil) }
+                    }
                 }
             return connecting.flatMapThrowing { channel in
                 let exchange = try channel.pipeline.syncOperations.handler(type: Exchange.self)
                 return HTTPConnection(
-                    exchange: NIOLoopBound(exchange, eventLoop: Self.loop), forwardingProxy: tls == nil ? proxy : nil,
+                    exchange: NIOLoopBound(exchange, eventLoop: Self.loop),
                     address: channel.remoteAddress)
             }
         }

@@ -11,24 +11,40 @@ import NIOCore
 
 /// `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, as Go's programs read them.
 package struct Proxies: Sendable, CustomStringConvertible {
-    package struct Proxy: Sendable, Equatable {
+    package struct Proxy: Sendable {
+        package enum Scheme: Sendable { case http, https, socks5 }
+
+        package let scheme: Scheme
         /// Without the brackets of an IPv6 address.
-        package var host: String
-        package var port: Int
-        /// The value of `Proxy-Authorization`.
-        package var authorization: String?
+        package let host: String
+        package let port: Int
+        let login: (user: String, password: String)?
+
+        package init(_ scheme: Scheme, host: String, port: Int, login: (user: String, password: String)? = nil) {
+            (self.scheme, self.host, self.port, self.login) = (scheme, host, port, login)
+        }
 
         package var authority: String { URLParts.authority(host, port) }
+        /// The value of `Proxy-Authorization`.
+        package var authorization: String? {
+            login.map { "Basic " + Base64.encode(Array("\($0.user):\($0.password)".utf8)) }
+        }
     }
 
     /// It does not quote the value, which may hold a password.
     package struct Invalid: Error, CustomStringConvertible {
         let name: String
-        package var description: String { "\(name) must be http://[user:password@]host[:port]" }
+        package var description: String {
+            "\(name) must be http://[user:password@]host[:port], or likewise with https or socks5"
+        }
     }
 
     /// Those of this process.
     package static let environment = Proxies { getenv($0).map { String(cString: $0) } }
+
+    private static let schemes: [String: (scheme: Proxy.Scheme, port: Int)] = [
+        "http": (.http, 80), "https": (.https, 443), "socks5": (.socks5, 1080), "socks5h": (.socks5, 1080),
+    ]
 
     private var variables: [String: String] = [:]
 
@@ -50,16 +66,18 @@ package struct Proxies: Sendable, CustomStringConvertible {
             Self.matches(String($0.trimmed), host.lowercased(), port)
         }
         guard !isExcepted else { return nil }
-        guard let (scheme, authority, _) = URLParts.split(text) ?? URLParts.split("http://" + text), scheme == "http"
+        guard let (scheme, authority, _) = URLParts.split(text) ?? URLParts.split("http://" + text),
+            let kind = Self.schemes[scheme]
         else { throw Invalid(name: name) }
         let sign = authority.lastIndex(of: "@")
         let address = sign.map { authority[$0...].dropFirst() } ?? authority[...]
-        guard let server = URLParts.hostAndPort(address, defaultPort: 80) else { throw Invalid(name: name) }
-        guard let sign else { return Proxy(host: server.host, port: server.port) }
-        guard let user = URLParts.unescaped(String(authority[..<sign])) else { throw Invalid(name: name) }
-        return Proxy(
-            host: server.host, port: server.port,
-            authorization: "Basic " + Base64.encode(Array((user.contains(":") ? user : user + ":").utf8)))
+        guard let server = URLParts.hostAndPort(address, defaultPort: kind.port) else { throw Invalid(name: name) }
+        guard let sign else { return Proxy(kind.scheme, host: server.host, port: server.port) }
+        let escaped = authority[..<sign].prefix { $0 != ":" }
+        guard let user = URLParts.unescaped(String(escaped)),
+            let password = URLParts.unescaped(String(authority[escaped.endIndex..<sign].dropFirst()))
+        else { throw Invalid(name: name) }
+        return Proxy(kind.scheme, host: server.host, port: server.port, login: (user, password))
     }
 
     /// `exception` is `*`, a network, an address or a domain; the last two may have a port.
@@ -80,12 +98,15 @@ package struct Proxies: Sendable, CustomStringConvertible {
     }
 
     private static func bits(of address: String) -> [Bool]? {
-        let bytes: [UInt8]
+        bytes(of: address)?.flatMap { byte in (0..<8).map { byte & (0x80 >> $0) != 0 } }
+    }
+
+    /// Nil for a name.
+    static func bytes(of address: String) -> [UInt8]? {
         switch try? SocketAddress(ipAddress: address, port: 0) {
-        case .v4(let found): bytes = withUnsafeBytes(of: found.address.sin_addr) { Array($0) }
-        case .v6(let found): bytes = withUnsafeBytes(of: found.address.sin6_addr) { Array($0) }
-        default: return nil
+        case .v4(let found): withUnsafeBytes(of: found.address.sin_addr) { Array($0) }
+        case .v6(let found): withUnsafeBytes(of: found.address.sin6_addr) { Array($0) }
+        default: nil
         }
-        return bytes.flatMap { byte in (0..<8).map { byte & (0x80 >> $0) != 0 } }
     }
 }

@@ -39,24 +39,42 @@ package struct Dialer {
         let tls = isSecure ? tls : nil
         // A certificate names a host, and a Unix domain socket is on this one.
         let host = url.scheme == .https ? url.host : "localhost"
-        let setUp: @Sendable (any Channel) throws -> Void = { channel in
+        let setUp: ProxyFallback.SetUp = { channel, forwarding in
             try tls?.secure(channel, host: host, timeout: handshakeTimeout ?? timeout)
             try channel.pipeline.syncOperations.addHTTPClientHandlers()
+            if let forwarding {
+                try channel.pipeline.syncOperations.addHandler(
+                    ForwardedRequests(authorization: forwarding.authorization))
+            }
             if let handler { try channel.pipeline.syncOperations.addHandler(handler) }
         }
         let connect = { @Sendable in
             switch url.scheme {
             case .unix, .unixs:
-                bootstrap { channel in loop.makeCompletedFuture { try setUp(channel) } }
+                bootstrap { channel in loop.makeCompletedFuture { try setUp(channel, nil) } }
                     .connect(unixDomainSocketPath: url.host)
             case .http, .https:
                 ProxyFallback.connect(
                     to: url.host, port: url.port, isSecure: isSecure, on: loop, timeout: timeout, setUp: setUp
-                ) { open(bootstrap($2), host: $0, port: $1) }
+                ) { $2 ? openProxy(host: $0, port: $1) : open(bootstrap($3), host: $0, port: $1) }
             }
         }
         return tls == nil ? connect() : TLSDialler.secured(on: loop, connect)
     }
+
+    /// As in etcd, the peers' TLS settings also hold toward a proxy with TLS.
+    private func openProxy(host: String, port: Int) -> EventLoopFuture<any Channel> {
+        TLSDialler.secured(on: loop) {
+            let securing = bootstrap { channel in
+                loop.makeCompletedFuture {
+                    try (tls ?? Self.defaultTLS.get()).secure(channel, host: host, timeout: handshakeTimeout ?? timeout)
+                }
+            }
+            return open(securing, host: host, port: port)
+        }
+    }
+
+    private static let defaultTLS = Result { try TLSDialler(TLSSettings()) }
 
     private func bootstrap(_ initializer: @escaping ProxyFallback.Initializer) -> ClientBootstrap {
         ClientBootstrap(group: loop)
@@ -84,6 +102,7 @@ package struct Dialer {
 
     /// Whether `error` says that nothing listens at any address of the host.
     static func isRefusal(_ error: any Error) -> Bool {
+        if let error = error as? ProxyFallback.Failure { return isRefusal(error.direct) }
         if let error = error as? IOError { return error.errnoCode == ECONNREFUSED }
         guard let error = error as? NIOConnectionError, !error.connectionErrors.isEmpty else { return false }
         return error.connectionErrors.allSatisfy { isRefusal($0.error) }

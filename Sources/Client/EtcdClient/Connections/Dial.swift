@@ -10,7 +10,7 @@ final class Dial {
     /// How long an attempt that has timed out may still succeed: gRPC's connect timeout, which etcd's client never shortens.
     private static let maximumTimeout = TimeAmount.seconds(20)
     /// How long an address has before the next one is tried in parallel, as the RFC recommends.
-    static let headStart = TimeAmount.milliseconds(250)
+    private static let headStart = TimeAmount.milliseconds(250)
 
     private let endpoint: Endpoint
     private let configuration: Configuration
@@ -19,6 +19,9 @@ final class Dial {
     private let sendsProbe: Bool
     private var done: ((Dial, Outcome) -> Void)?
     private var routes: ArraySlice<any Route> = []
+    private var pendingLookups = 0
+    /// It comes last, so that a proxy which is set for the web stands before no member that can be reached.
+    private var tunnelLookup: RouteLookup?
     private var connections: [(connection: Connection, probe: Probe?)] = []
     private var reasons: [String] = []
     private var nextRoute: ScheduledWork?
@@ -40,9 +43,18 @@ final class Dial {
         if configuration.connectTimeout > .zero {
             deadline = surroundings.schedule(in: TimeAmount(configuration.connectTimeout), timedOut)
         }
-        surroundings.findRoutes(to: endpoint) { [self] result in
+        tunnelLookup = surroundings.tunnelLookup(for: endpoint)
+        // Behind a proxy, name servers may be silent.
+        if tunnelLookup != nil { nextRoute = surroundings.schedule(in: Self.headStart, tryNext) }
+        look { surroundings.findRoutes(to: endpoint, $0) }
+    }
+
+    private func look(_ lookup: RouteLookup) {
+        pendingLookups += 1
+        lookup { [self] result in
+            pendingLookups -= 1
             switch result {
-            case .success(let found): routes = found[...]
+            case .success(let found): routes += found
             case .failure(let error): note(error.message)
             }
             tryNext()
@@ -63,7 +75,8 @@ final class Dial {
         nextRoute.take()?.cancel()
         guard done != nil else { return }
         guard let route = routes.popFirst() else {
-            if connections.isEmpty { fail() }
+            if let lookup = tunnelLookup.take() { return look(lookup) }
+            if connections.isEmpty, pendingLookups == 0 { fail() }
             return
         }
         let session = ClientSession(
@@ -75,7 +88,7 @@ final class Dial {
         let probe = sendsProbe ? Probe(over: connection) : nil
         connections.append((connection, probe))
         probe?.send()
-        if !routes.isEmpty { nextRoute = surroundings.schedule(in: Self.headStart, tryNext) }
+        if !routes.isEmpty || tunnelLookup != nil { nextRoute = surroundings.schedule(in: Self.headStart, tryNext) }
     }
 
     private func heard(_ connection: Connection, _ event: Connection.Event) {

@@ -18,11 +18,17 @@ package protocol Surroundings: AnyObject, Sendable {
     func schedule(at time: NIODeadline, _ body: @escaping () -> Void) -> ScheduledWork
     /// Resolves `endpoint` to addresses, in the order to try them, and calls back asynchronously.
     func findRoutes(to endpoint: Etcd.Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void)
+    /// What finds the routes through a proxy, in the same way; nil if none is set for `endpoint`.
+    func tunnelLookup(for endpoint: Etcd.Endpoint) -> RouteLookup?
     /// The surroundings of a health check, whose connections have their own TLS settings and application protocol.
     func ofHealthCheck(at endpoint: Etcd.Endpoint, tls: Etcd.TLS?, speaking name: String) -> any Surroundings
 }
 
+package typealias RouteLookup = (_ found: @escaping (Result<[any Route], EtcdError>) -> Void) -> Void
+
 extension Surroundings {
+    package func tunnelLookup(for endpoint: Etcd.Endpoint) -> RouteLookup? { nil }
+
     func schedule(in delay: TimeAmount, _ body: @escaping () -> Void) -> ScheduledWork {
         schedule(at: now + delay, body)
     }

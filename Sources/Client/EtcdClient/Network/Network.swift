@@ -43,58 +43,36 @@ final class Network: Surroundings {
     }
 
     func findRoutes(to endpoint: Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void) {
+        findRoutes(to: endpoint, at: endpoint.address, tunnel: nil, found)
+    }
+
+    /// As in gRPC for Go, `HTTPS_PROXY` counts without TLS, too, and there is no TLS to the proxy itself.
+    func tunnelLookup(for endpoint: Endpoint) -> RouteLookup? {
+        guard case .host(let host, let port) = endpoint.address,
+            let proxy = try? proxies.proxy(for: host, port: port, isSecure: true)
+        else { return nil }
+        let handshake = ProxyHandshake(proxy, to: host, port: port)
+        return { self.findRoutes(to: endpoint, at: .host(proxy.host, port: proxy.port), tunnel: handshake, $0) }
+    }
+
+    private func findRoutes(
+        to endpoint: Endpoint, at address: Endpoint.Address, tunnel: ProxyHandshake?,
+        _ found: @escaping (Result<[any Route], EtcdError>) -> Void
+    ) {
         let tls = configuration.isSecure(endpoint) ? configuration.tls ?? TLS() : nil
-        let proxy = tunnel(to: endpoint)
         let found = NIOLoopBound(found, eventLoop: loop)
         let work: @Sendable () -> Void = { [loop, protocolName] in
-            loop.makeCompletedFuture {
+            let result = Result<[SocketRoute], any Error> {
                 let handlers = try tls?.dialling(host: endpoint.serverName, protocols: [protocolName])
-                func routes(_ address: Endpoint.Address, _ handlers: SocketRoute.Handlers?) throws -> [SocketRoute] {
-                    try Self.addresses(address).map {
-                        SocketRoute(address: loop.makeSucceededFuture($0), handlers: handlers, loop: loop)
-                    }
-                }
-                guard let (server, host, port) = proxy else {
-                    return loop.makeSucceededFuture(try routes(endpoint.address, handlers))
-                }
-                let direct = Self.addressesSoon(endpoint.address, on: loop)
-                let tunnels = try? routes(.host(server.host, port: server.port)) {
-                    try [ProxyTunnel(server, to: host, port: port)] + (handlers?() ?? [])
-                }
-                // The proxy comes last, so that one which is set for the web stands before no member that can be reached.
-                return direct.map {
-                    $0.map { SocketRoute(address: $0, handlers: handlers, loop: loop) } + (tunnels ?? [])
+                return try Self.addresses(address).map {
+                    SocketRoute(address: $0, tunnel: tunnel, tls: handlers, loop: loop)
                 }
             }
-            .flatMap { $0 }
-            .whenComplete { (result: Result<[SocketRoute], any Error>) in
-                loop.execute {
-                    found.value(result.map { $0 }.mapError { EtcdError(.unavailable, SocketWire.reason($0)) })
-                }
-            }
+            loop.execute { found.value(result.map { $0 }.mapError { EtcdError(.unavailable, SocketWire.reason($0)) }) }
         }
         // Resolving names and reading TLS files may block.
         let isName = endpoint.host.map { (try? SocketAddress(ipAddress: $0, port: 0)) == nil } ?? false
-        if isName || tls != nil || proxy != nil { NameService.apart(work) } else { work() }
-    }
-
-    /// As in gRPC for Go, `HTTPS_PROXY` counts without TLS, too.
-    private func tunnel(to endpoint: Endpoint) -> (Proxies.Proxy, host: String, port: Int)? {
-        guard case .host(let host, let port) = endpoint.address else { return nil }
-        return (try? proxies.proxy(for: host, port: port, isSecure: true)).map { ($0, host, port) }
-    }
-
-    /// Behind a proxy, name servers may be silent. After a head start, the first address is promised instead of waited for.
-    private static func addressesSoon(_ address: Endpoint.Address, on loop: any EventLoop)
-        -> EventLoopFuture<[EventLoopFuture<SocketAddress>]>
-    {
-        let lookup = loop.makePromise(of: [SocketAddress].self)
-        let known = loop.makePromise(of: [EventLoopFuture<SocketAddress>].self)
-        let first = lookup.futureResult.map(\.first).unwrap(orError: EtcdError(.unavailable, "no address"))
-        lookup.futureResult.whenComplete { known.succeed((try? $0.get())?.map(loop.makeSucceededFuture) ?? [first]) }
-        loop.scheduleTask(in: Dial.headStart) { known.succeed([first]) }
-        NameService.apart { lookup.completeWith(Result { try addresses(address) }) }
-        return known.futureResult
+        if isName || tls != nil || tunnel != nil { NameService.apart(work) } else { work() }
     }
 
     private static func addresses(_ address: Endpoint.Address) throws -> [SocketAddress] {

@@ -1,3 +1,4 @@
+internal import EtcdTunnel
 internal import NIOCore
 internal import NIOPosix
 
@@ -9,19 +10,18 @@ internal import NIOPosix
     internal import Darwin
 #endif
 
-/// An address, and the handlers of a tunnel or of TLS for connections to it.
+/// An address, and the TLS handlers for connections to it.
 struct SocketRoute: Route, Sendable {
-    typealias Handlers = @Sendable () throws -> [any ChannelHandler]
-
-    /// Its lookup may still be under way.
-    let address: EventLoopFuture<SocketAddress>
-    let handlers: Handlers?
+    let address: SocketAddress
+    /// Set if the address is a proxy's.
+    let tunnel: ProxyHandshake?
+    let tls: (@Sendable () throws -> [any ChannelHandler])?
     let loop: any EventLoop
 
     func dial(for user: any WireUser) -> any Wire {
         let wire = SocketWire(user: user)
         // Deferred, so that the caller has the wire first.
-        loop.execute { address.whenComplete { wire.connect(self, $0) } }
+        loop.execute { wire.connect(self) }
         return wire
     }
 }
@@ -36,20 +36,19 @@ final class SocketWire: Wire, ChannelInboundHandler, @unchecked Sendable {
 
     init(user: any WireUser) { self.user = user }
 
-    func connect(_ route: SocketRoute, _ found: Result<SocketAddress, any Error>) {
+    func connect(_ route: SocketRoute) {
         guard user != nil else { return }
-        let address: SocketAddress
-        do { address = try found.get() } catch { return end(Self.reason(error)) }
         ClientBootstrap(group: route.loop)
             // ``Dial`` enforces the timeout.
             .connectTimeout(.hours(1))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandlers((route.handlers?() ?? []) + [self])
+                    if let tunnel = route.tunnel { try channel.pipeline.syncOperations.addHandler(ProxyTunnel(tunnel)) }
+                    try channel.pipeline.syncOperations.addHandlers((route.tls?() ?? []) + [self])
                 }
             }
-            .connect(to: address)
+            .connect(to: route.address)
             .whenFailure { self.end(Self.reason($0)) }
     }
 

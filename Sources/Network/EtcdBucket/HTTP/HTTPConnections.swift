@@ -138,7 +138,7 @@ final class HTTPConnections: Sendable {
         let server = proxy.map { Endpoint(isSecure: false, host: $0.host, port: $0.port) } ?? endpoint
         let route = HTTPRoute(
             to: .host(endpoint.host, port: endpoint.port), tls: securing,
-            through: proxy.map { .init(.host(server.host, port: server.port), authorization: $0.authorization) })
+            through: proxy.map { ($0, nil) })
         let connecting = route.connect(
             timeout: Self.connectTimeout, awaitsLookup: true, healthy: healthy.withLock { $0.take() },
             stallTimeout: timeout)
@@ -153,10 +153,11 @@ final class HTTPConnections: Sendable {
 
 extension Proxies {
     func proxy(for endpoint: Endpoint) throws(ObjectStoreError) -> Proxy? {
-        do {
-            return try proxy(for: endpoint.host, port: endpoint.port, isSecure: endpoint.isSecure)
-        } catch {
-            throw ObjectStoreError(.permanent, error.description)
+        switch Result(catching: { try proxy(for: endpoint.host, port: endpoint.port, isSecure: endpoint.isSecure) }) {
+        case .success(let found) where (found?.scheme ?? .http) == .http: return found
+        default:
+            let name = endpoint.isSecure ? "HTTPS_PROXY" : "HTTP_PROXY"
+            throw ObjectStoreError(.permanent, "\(name) must be http://[user:password@]host[:port]")
         }
     }
 }

@@ -152,7 +152,8 @@ struct DiscoveryRequest: Sendable {
         }
         let route = try HTTPRoute(
             to: .host(url.host, port: url.port), tls: handlers(url),
-            through: proxy.map { try .init(.host($0.host, port: $0.port), tls: handlers($0)) })
+            through: proxy.map { try (.init($0.isSecure ? .https : .http, host: $0.host, port: $0.port), handlers($0)) }
+        )
         let connection = try await route.connect(timeout: DiscoveryClientV2.connectTimeout).get()
         let late = HTTPConnection.Broken(description: "the request to the service timed out")
         let timer = timeout.map { HTTPRoute.loop.scheduleTask(in: $0) { connection.close(late) } }
