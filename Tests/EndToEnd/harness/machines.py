@@ -49,7 +49,9 @@ def packages() -> list[Path]:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not sums.exists() or sums.stat().st_mtime < built:
             subprocess.run([settings.REPOSITORY / "Scripts/package"], check=True, stdout=subprocess.DEVNULL)
-    return list(folder.iterdir())
+    # `make release` leaves another architecture's files beside them.
+    foreign = "amd64" if os.uname().machine == "aarch64" else "arm64"
+    return [path for path in folder.iterdir() if foreign not in path.name]
 
 
 class Machine:
