@@ -47,13 +47,16 @@ package struct HTTPRoute: Sendable {
         -> EventLoopFuture<HTTPConnection>
     {
         Self.loop.flatSubmit {
-            let setUp: ProxyFallback.SetUp = { channel, forwarding in
+            let secure: ProxyFallback.Secure = { channel in
                 let pipeline = channel.pipeline.syncOperations
                 try pipeline.addHandlers(try proxy?.tls?() ?? [])
                 if let proxy, tls != nil, case .host(let host, let port) = server {
                     try pipeline.addHandler(ProxyTunnel(ProxyHandshake(proxy.server, to: host, port: port)))
                 }
                 try pipeline.addHandlers(try tls?() ?? [])
+            }
+            let setUp: ProxyFallback.SetUp = { channel, forwarding in
+                let pipeline = channel.pipeline.syncOperations
                 try pipeline.addHTTPClientHandlers()
                 if let forwarding {
                     try pipeline.addHandler(ForwardedRequests(authorization: forwarding.authorization))
@@ -74,15 +77,18 @@ package struct HTTPRoute: Sendable {
             }
             let connecting =
                 if isMember, case .host(let host, let port) = server {
-                    ProxyFallback.connect(
-                        to: host, port: port, isSecure: tls != nil, on: Self.loop, timeout: timeout, setUp: setUp
+                    ProxyFallback(
+                        to: host, port: port, on: Self.loop, timeout: timeout, secure: tls == nil ? nil : secure
                     ) { host, port, hasTLS, initializer in
                         let unknown = HTTPConnection.Broken(description: "only members use a proxy with TLS")
                         return hasTLS ? Self.loop.makeFailedFuture(unknown) : open(.host(host, port: port), initializer)
-                    }
+                    }.connect(setUp)
                 } else {
                     open(proxy.map { .host($0.server.host, port: $0.server.port) } ?? server) { channel in
-                        Self.loop.makeCompletedFuture { try setUp(channel, tls == nil ? proxy?.server : nil) }
+                        Self.loop.makeCompletedFuture {
+                            try secure(channel)
+                            try setUp(channel, tls == nil ? proxy?.server : nil)
+                        }
                     }
                 }
             return connecting.flatMapThrowing { channel in

@@ -2,17 +2,19 @@ import EtcdTunnel
 import NIOCore
 import NIOPosix
 
-/// Connects to a member directly, or else through the environment's proxy. etcd tries only the proxy, but one that is set for S3
-/// or the web must not come between members that reach each other.
+/// Connects to a member directly, unless it responds only through the environment's proxy. etcd always takes the proxy, but one
+/// that is set for S3 or the web must not come between members that reach each other.
 ///
-/// Confined to the event loop.
+/// A way is proved by a request, since firewalls and proxies accept connections, too. Confined to the event loop.
 package final class ProxyFallback {
     package typealias Initializer = @Sendable (any Channel) -> EventLoopFuture<Void>
     /// Makes a TCP connection; to a proxy, maybe with TLS.
     package typealias Open = (_ host: String, _ port: Int, _ hasTLS: Bool, @escaping Initializer) -> EventLoopFuture<
         any Channel
     >
-    /// Adds the caller's handlers, maybe to a channel that is already active. With a proxy, they need ``ForwardedRequests``.
+    /// Adds TLS toward the member, maybe to a channel that is already active.
+    package typealias Secure = @Sendable (any Channel) throws -> Void
+    /// Adds the other handlers. With a proxy, they need ``ForwardedRequests``.
     package typealias SetUp = @Sendable (any Channel, _ forwarding: Proxies.Proxy?) throws -> Void
 
     /// Both ways have failed.
@@ -27,110 +29,107 @@ package final class ProxyFallback {
         }
     }
 
-    private typealias Way = (channel: any Channel, forwarding: Proxies.Proxy?)
+    private enum Way {
+        case direct(proxyFailure: (any Error)?)
+        case through(Proxies.Proxy)
+    }
 
     /// As for a name's next address (RFC 8305).
     private static let headStart = TimeAmount.milliseconds(250)
 
-    private let target: (host: String, port: Int, isSecure: Bool)
-    private let proxy: Result<Proxies.Proxy, Proxies.Invalid>
+    private let host: String
+    private let port: Int
     private let loop: any EventLoop
     private let timeout: TimeAmount
+    private let secure: Secure?
     private let open: Open
-    /// Nil once a way has won.
-    private var promise: EventLoopPromise<Way>?
-    private var failures: (direct: (any Error)?, proxied: (any Error)?)
-    private var hasAskedProxy = false
 
-    private init(
-        _ target: (String, Int, Bool), _ proxy: Result<Proxies.Proxy, Proxies.Invalid>, _ loop: any EventLoop,
-        _ timeout: TimeAmount, _ open: @escaping Open
+    /// - Parameter timeout: for each response that proves a way.
+    package init(
+        to host: String, port: Int, on loop: any EventLoop, timeout: TimeAmount, secure: Secure?, open: @escaping Open
     ) {
-        (self.target, self.proxy, self.loop, self.timeout, self.open) = (target, proxy, loop, timeout, open)
+        (self.host, self.port, self.loop, self.timeout, self.secure, self.open) = (
+            host, port, loop, timeout, secure, open
+        )
     }
 
-    /// - Parameter timeout: for the proxy's response.
-    package static func connect(
-        to host: String, port: Int, isSecure: Bool, on loop: any EventLoop, timeout: TimeAmount,
-        setUp: @escaping SetUp, open: @escaping Open
-    ) -> EventLoopFuture<any Channel> {
+    package func connect(_ setUp: @escaping SetUp) -> EventLoopFuture<any Channel> {
         loop.preconditionInEventLoop()
-        let proxy: Result<Proxies.Proxy, Proxies.Invalid>
-        do {
-            guard let found = try Proxies.environment.proxy(for: host, port: port, isSecure: isSecure) else {
-                return open(host, port, false) { channel in loop.makeCompletedFuture { try setUp(channel, nil) } }
+        return way().assumeIsolated().flatMap { [self, secure] way in
+            switch way {
+            case .direct(let proxyFailure):
+                return open(host, port, false) { channel in
+                    channel.eventLoop.makeCompletedFuture {
+                        try secure?(channel)
+                        try setUp(channel, nil)
+                    }
+                }.flatMapErrorThrowing { error in
+                    throw proxyFailure.map { Failure(direct: error, proxied: $0) } ?? error
+                }
+            case .through(let proxy):
+                let forwarding = forwarding(proxy)
+                return secured(through: proxy).flatMapThrowing { try Self.prepare($0) { try setUp($0, forwarding) } }
             }
-            proxy = .success(found)
-        } catch {
-            proxy = .failure(error)
-        }
-        return ProxyFallback((host, port, isSecure), proxy, loop, timeout, open).race().flatMapThrowing { way in
-            do {
-                try setUp(way.channel, way.forwarding)
-                return way.channel
-            } catch {
-                way.channel.close(promise: nil)
-                throw error
-            }
-        }
-    }
-
-    private func race() -> EventLoopFuture<Way> {
-        let promise = loop.makePromise(of: Way.self)
-        self.promise = promise
-        let timer = loop.assumeIsolated().scheduleTask(in: Self.headStart) { self.askProxy() }
-        direct().assumeIsolated().whenComplete { [self] result in
-            timer.cancel()
-            ended(result, \.direct)
-            askProxy()
-        }
-        return promise.futureResult
-    }
-
-    private func bare(_ host: String, _ port: Int, hasTLS: Bool) -> EventLoopFuture<any Channel> {
-        open(host, port, hasTLS) { $0.eventLoop.makeSucceededVoidFuture() }
-    }
-
-    private func direct() -> EventLoopFuture<Way> { bare(target.host, target.port, hasTLS: false).map { ($0, nil) } }
-
-    private func askProxy() {
-        guard promise != nil, !exchange(&hasAskedProxy, with: true) else { return }
-        loop.makeCompletedFuture { try proxy.get() }.assumeIsolated().flatMap(proxied).flatMap { [self] way in
-            guard failures.direct != nil else { return loop.makeSucceededFuture(way) }
-            // The member may have started since the direct attempt failed.
-            return direct().map {
-                way.channel.close(promise: nil)
-                return $0
-            }.recover { _ in way }
-        }.whenComplete { self.ended($0, \.proxied) }
-    }
-
-    /// As in Go, an HTTP proxy forwards requests without TLS. It must first show that it does: its own 403 would pass for a
-    /// peer's word that this member has been removed.
-    private func proxied(_ proxy: Proxies.Proxy) -> EventLoopFuture<Way> {
-        let forwards = !target.isSecure && proxy.scheme != .socks5
-        let handshake = ProxyHandshake(proxy, to: target.host, port: target.port, probing: forwards ? "/version" : nil)
-        let reach = { self.bare(proxy.host, proxy.port, hasTLS: proxy.scheme == .https) }
-        let tunnel = reach().flatMap { [timeout] in ProxyTunnel(handshake).open(on: $0, timeout: timeout) }
-        guard forwards else { return tunnel.map { ($0, nil) } }
-        return tunnel.assumeIsolated().flatMap { probed in
-            probed.close(promise: nil)
-            return reach().map { ($0, proxy) as Way }
         }.nonisolated()
     }
 
-    private func ended(
-        _ result: Result<Way, any Error>,
-        _ place: WritableKeyPath<(direct: (any Error)?, proxied: (any Error)?), (any Error)?>
-    ) {
-        switch result {
-        case .success(let way):
-            guard let promise = promise.take() else { return way.channel.close(promise: nil) }
-            promise.succeed(way)
-        case .failure(let error):
-            failures[keyPath: place] = error
-            guard let direct = failures.direct, let proxied = failures.proxied else { return }
-            promise.take()?.fail(Failure(direct: direct, proxied: proxied))
+    private func way() -> EventLoopFuture<Way> {
+        let proxy: Proxies.Proxy?
+        do {
+            proxy = try Proxies.environment.proxy(for: host, port: port, isSecure: secure != nil)
+        } catch {
+            return loop.makeSucceededFuture(.direct(proxyFailure: error))
+        }
+        guard let proxy else { return loop.makeSucceededFuture(.direct(proxyFailure: nil)) }
+        // The first result of each promise counts.
+        let (way, hasDirectFailed) = (loop.makePromise(of: Way.self), loop.makePromise(of: Bool.self))
+        let timer = loop.scheduleTask(in: Self.headStart) { hasDirectFailed.succeed(false) }
+        prove(nil).whenComplete { result in
+            guard case .success = result else { return hasDirectFailed.succeed(true) }
+            way.succeed(.direct(proxyFailure: nil))
+            hasDirectFailed.fail(CancellationError())
+            timer.cancel()
+        }
+        hasDirectFailed.futureResult.assumeIsolated().flatMap { [self] hasFailed in
+            prove(proxy).assumeIsolated().flatMap { [self] () -> EventLoopFuture<Way> in
+                guard hasFailed else { return loop.makeSucceededFuture(.through(proxy)) }
+                // The member may have started since.
+                return prove(nil).map { .direct(proxyFailure: nil) }.recover { _ in .through(proxy) }
+            }.nonisolated()
+        }.nonisolated().recover { .direct(proxyFailure: $0) }.cascade(to: way)
+        return way.futureResult
+    }
+
+    /// As in Go, an HTTP proxy forwards requests without TLS, and gives a tunnel to those with it.
+    private func forwarding(_ proxy: Proxies.Proxy?) -> Proxies.Proxy? {
+        secure == nil && proxy?.scheme != .socks5 ? proxy : nil
+    }
+
+    private func prove(_ proxy: Proxies.Proxy?) -> EventLoopFuture<Void> {
+        let probe = ProxyHandshake(probing: "/version", at: host, port: port, forwarding: forwarding(proxy))
+        return secured(through: proxy).flatMap { [timeout] in ProxyTunnel(probe).open(on: $0, timeout: timeout) }
+            .map { $0.close(promise: nil) }
+    }
+
+    /// A connection that is ready for HTTP's handlers.
+    private func secured(through proxy: Proxies.Proxy?) -> EventLoopFuture<any Channel> {
+        var opened = open(proxy?.host ?? host, proxy?.port ?? port, proxy?.scheme == .https) {
+            $0.eventLoop.makeSucceededVoidFuture()
+        }
+        if let proxy, forwarding(proxy) == nil {
+            let handshake = ProxyHandshake(proxy, to: host, port: port)
+            opened = opened.flatMap { [timeout] in ProxyTunnel(handshake).open(on: $0, timeout: timeout) }
+        }
+        return opened.flatMapThrowing { [secure] in try Self.prepare($0) { try secure?($0) } }
+    }
+
+    private static func prepare(_ channel: any Channel, _ body: (any Channel) throws -> Void) throws -> any Channel {
+        do {
+            try body(channel)
+            return channel
+        } catch {
+            channel.close(promise: nil)
+            throw error
         }
     }
 }

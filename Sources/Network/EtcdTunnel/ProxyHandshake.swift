@@ -24,23 +24,35 @@ package struct ProxyHandshake: Sendable {
 
     /// The first bytes to send.
     package let greeting: [UInt8]
-    private let proxy: Proxies.Proxy
+    private let login: (user: String, password: String)?
+    /// How a refusal begins.
+    private let subject: String
     private let host: String
     private let port: Int
     private var awaited: Awaited
     private var bytes: [UInt8] = []
 
-    /// - Parameter probing: a path to GET through an HTTP proxy, instead of asking for a tunnel.
-    package init(_ proxy: Proxies.Proxy, to host: String, port: Int, probing path: String? = nil) {
-        (self.proxy, self.host, self.port) = (proxy, host, port)
-        guard proxy.scheme != .socks5 else {
-            (awaited, greeting) = (.method, proxy.login == nil ? [5, 1, 0] : [5, 2, 0, 2])
-            return
-        }
+    package init(_ proxy: Proxies.Proxy, to host: String, port: Int) {
         let target = URLParts.authority(host, port)
-        let request = path.map { "GET http://\(target)\($0)" } ?? "CONNECT \(target)"
-        let authorization = proxy.authorization.map { "Proxy-Authorization: \($0)\r\n" } ?? ""
-        (awaited, greeting) = (.head, Array("\(request) HTTP/1.1\r\nHost: \(target)\r\n\(authorization)\r\n".utf8))
+        (login, self.host, self.port) = (proxy.login, host, port)
+        subject = "the proxy \(proxy.authority) gives no tunnel to \(target)"
+        if proxy.scheme == .socks5 {
+            (awaited, greeting) = (.method, proxy.login == nil ? [5, 1, 0] : [5, 2, 0, 2])
+        } else {
+            (awaited, greeting) = (.head, Self.request("CONNECT \(target)", target, proxy))
+        }
+    }
+
+    /// A GET instead, which "opens" if it succeeds.
+    package init(probing path: String, at host: String, port: Int, forwarding proxy: Proxies.Proxy?) {
+        let target = URLParts.authority(host, port)
+        (login, self.host, self.port, subject, awaited) = (nil, host, port, "GET \(path) at \(target)", .head)
+        greeting = Self.request("GET \(proxy == nil ? "" : "http://" + target)\(path)", target, proxy)
+    }
+
+    private static func request(_ start: String, _ target: String, _ proxy: Proxies.Proxy?) -> [UInt8] {
+        let authorization = proxy?.authorization.map { "Proxy-Authorization: \($0)\r\n" } ?? ""
+        return Array("\(start) HTTP/1.1\r\nHost: \(target)\r\n\(authorization)\r\n".utf8)
     }
 
     package mutating func receive(_ more: some Sequence<UInt8>) -> Step {
@@ -55,7 +67,7 @@ package struct ProxyHandshake: Sendable {
             return .send(
                 [5, 1, 0] + address + [UInt8(truncatingIfNeeded: port >> 8), UInt8(truncatingIfNeeded: port)])
         case (.method, 5, 2):
-            guard let login = proxy.login, let user = Self.counted(login.user),
+            guard let login, let user = Self.counted(login.user),
                 let password = Self.counted(login.password)
             else { return refusal("it needs a user and password") }
             (awaited, bytes) = (.login, [])
@@ -88,7 +100,6 @@ package struct ProxyHandshake: Sendable {
     private static func counted(_ text: String) -> [UInt8]? { UInt8(exactly: text.utf8.count).map { [$0] + text.utf8 } }
 
     private func refusal(_ reason: String, status: Int = 0) -> Step {
-        let text = "the proxy \(proxy.authority) gives no tunnel to \(URLParts.authority(host, port)): \(reason)"
-        return .refused(TunnelRefusal(status: status, description: text))
+        .refused(TunnelRefusal(status: status, description: "\(subject): \(reason)"))
     }
 }

@@ -39,8 +39,10 @@ package struct Dialer {
         let tls = isSecure ? tls : nil
         // A certificate names a host, and a Unix domain socket is on this one.
         let host = url.scheme == .https ? url.host : "localhost"
+        let secure = tls.map { tls -> ProxyFallback.Secure in
+            { try tls.secure($0, host: host, timeout: handshakeTimeout ?? timeout) }
+        }
         let setUp: ProxyFallback.SetUp = { channel, forwarding in
-            try tls?.secure(channel, host: host, timeout: handshakeTimeout ?? timeout)
             try channel.pipeline.syncOperations.addHTTPClientHandlers()
             if let forwarding {
                 try channel.pipeline.syncOperations.addHandler(
@@ -51,12 +53,17 @@ package struct Dialer {
         let connect = { @Sendable in
             switch url.scheme {
             case .unix, .unixs:
-                bootstrap { channel in loop.makeCompletedFuture { try setUp(channel, nil) } }
-                    .connect(unixDomainSocketPath: url.host)
+                bootstrap { channel in
+                    loop.makeCompletedFuture {
+                        try secure?(channel)
+                        try setUp(channel, nil)
+                    }
+                }
+                .connect(unixDomainSocketPath: url.host)
             case .http, .https:
-                ProxyFallback.connect(
-                    to: url.host, port: url.port, isSecure: isSecure, on: loop, timeout: timeout, setUp: setUp
-                ) { $2 ? openProxy(host: $0, port: $1) : open(bootstrap($3), host: $0, port: $1) }
+                ProxyFallback(to: url.host, port: url.port, on: loop, timeout: timeout, secure: secure) {
+                    $2 ? openProxy(host: $0, port: $1) : open(bootstrap($3), host: $0, port: $1)
+                }.connect(setUp)
             }
         }
         return tls == nil ? connect() : TLSDialler.secured(on: loop, connect)

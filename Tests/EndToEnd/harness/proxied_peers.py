@@ -19,7 +19,10 @@ from waiting import wait_until
 
 CASE, SCHEME, DIRECTORY, BINARY, CERTIFICATE, KEY, AUTHORITY = sys.argv[1:]
 OWN, SILENT = "192.0.2.1", "192.0.2.2"
-HOST = OWN if CASE.startswith(("the proxy", "the variables")) else SILENT if CASE == "a firewall drops packets" else "behind.test"
+IS_DIRECT = CASE.startswith(("the proxy", "the variables"))
+IS_INTERCEPTED = CASE.startswith("a firewall accepts")
+HOST = OWN if IS_DIRECT or IS_INTERCEPTED else SILENT if CASE == "a firewall drops packets" else "behind.test"
+LISTENING = "0.0.0.0" if IS_DIRECT else "127.0.0.1"
 KIND = {"SOCKS": "socks5", "TLS to the proxy": "https", "the variables are malformed": "ftp"}.get(CASE, "http")
 PROXY = f"{KIND}://u:p@{'proxy.test' if CASE == 'the proxy has no address' else '127.0.0.1'}:3128"
 ENVIRONMENT = {"HTTPS_PROXY": PROXY, "http_proxy": PROXY, "SSL_CERT_FILE": AUTHORITY}
@@ -82,13 +85,23 @@ class Proxy(socketserver.BaseRequestHandler):
                     return
 
 
+class Firewall(socketserver.BaseRequestHandler):
+    def handle(self) -> None:
+        with suppress(OSError):
+            if CASE.endswith("refuses"):
+                self.request.recv(1 << 16)
+                self.request.sendall(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n")
+            while CASE.endswith("hangs") and self.request.recv(1 << 16):
+                pass
+
+
 def start(number: int) -> subprocess.Popen:
     peers = [f"{SCHEME}://{HOST}:{port}" for port in PEER_PORTS]
     return subprocess.Popen([
         BINARY, f"--name=m{number}", f"--data-dir={DIRECTORY}/m{number}", "--log-level=warn",
-        f"--listen-client-urls=http://0.0.0.0:{CLIENT_PORTS[number]}",
+        f"--listen-client-urls=http://{LISTENING}:{CLIENT_PORTS[number]}",
         f"--advertise-client-urls=http://{HOST}:{CLIENT_PORTS[number]}",
-        f"--listen-peer-urls={SCHEME}://0.0.0.0:{PEER_PORTS[number]}", f"--initial-advertise-peer-urls={peers[number]}",
+        f"--listen-peer-urls={SCHEME}://{LISTENING}:{PEER_PORTS[number]}", f"--initial-advertise-peer-urls={peers[number]}",
         "--initial-cluster=" + ",".join(f"m{one}={url}" for one, url in enumerate(peers)),
         *["--peer-auto-tls", "--peer-skip-client-san-verification"] * (SCHEME == "https")], env=ENVIRONMENT)
 
@@ -110,6 +123,8 @@ def main() -> None:
     socketserver.ThreadingTCPServer.daemon_threads = True
     socketserver.ThreadingTCPServer.request_queue_size = 128
     threading.Thread(target=socketserver.ThreadingTCPServer(("127.0.0.1", 3128), Proxy).serve_forever, daemon=True).start()
+    for port in (*PEER_PORTS, *CLIENT_PORTS) * IS_INTERCEPTED:
+        threading.Thread(target=socketserver.ThreadingTCPServer((OWN, port), Firewall).serve_forever, daemon=True).start()
     members = [start(0), start(1)]
     try:
         # Meanwhile both ask the proxy for the third.
@@ -118,9 +133,10 @@ def main() -> None:
         for number in range(3):
             until_served(number, "put", "key", "value")
         assert all(member.poll() is None for member in members)
-        if HOST != OWN:
+        if not IS_DIRECT:
             assert tunnels >= {*PEER_PORTS}, tunnels
-        else:
+        elif SCHEME == "http":
+            # With TLS, a probe cannot be told from the members' other requests.
             assert not tunnels & {*PEER_PORTS}, tunnels
     finally:
         for member in members:
