@@ -52,6 +52,7 @@ def test_peers_find_each_other_by_names(directory, case, name):
 @pytest.mark.parametrize("case", [
     "only the proxy knows the name", "the name server is silent", "a firewall drops packets", "SOCKS", "TLS to the proxy",
     "a firewall accepts and closes", "a firewall accepts and refuses", "a firewall accepts and hangs",
+    "a firewall accepts and shows a page",
     "the proxy is not needed", "the proxy refuses", "the proxy is silent", "the proxy has no address",
     "the variables are malformed"])
 def test_a_proxy_leads_to_members_that_cannot_be_reached_without_it(directory, case, scheme):

@@ -13,6 +13,8 @@ package final class ForwardedRequests: ChannelOutboundHandler {
     package func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
         guard case .head(var head) = unwrapOutboundIn(data) else { return context.write(data, promise: promise) }
         head.uri = "http://" + (head.headers.first(name: "host") ?? "") + head.uri
+        // A cache would replay a stream of Raft messages.
+        if head.method == .GET { head.headers.replaceOrAdd(name: "cache-control", value: "no-cache, no-store") }
         if let authorization { head.headers.add(name: "proxy-authorization", value: authorization) }
         context.write(wrapOutboundOut(.head(head)), promise: promise)
     }

@@ -106,7 +106,8 @@ package final class ProxyFallback {
     }
 
     private func prove(_ proxy: Proxies.Proxy?) -> EventLoopFuture<Void> {
-        let probe = ProxyHandshake(probing: "/version", at: host, port: port, forwarding: forwarding(proxy))
+        let probe = ProxyHandshake(
+            probing: "/version", for: "\"etcdserver\"", at: host, port: port, forwarding: forwarding(proxy))
         return secured(through: proxy).flatMap { [timeout] in ProxyTunnel(probe).open(on: $0, timeout: timeout) }
             .map { $0.close(promise: nil) }
     }

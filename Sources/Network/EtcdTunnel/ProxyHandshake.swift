@@ -17,7 +17,7 @@ package struct ProxyHandshake: Sendable {
         case refused(TunnelRefusal)
     }
 
-    private enum Awaited { case head, method, login, reply }
+    private enum Awaited { case head, body, method, login, reply }
 
     /// Proxies send a few headers.
     private static let maximumHeadSize = 64 << 10
@@ -29,6 +29,8 @@ package struct ProxyHandshake: Sendable {
     private let subject: String
     private let host: String
     private let port: Int
+    /// What a probe's response must contain.
+    private var marker: String?
     private var awaited: Awaited
     private var bytes: [UInt8] = []
 
@@ -43,29 +45,42 @@ package struct ProxyHandshake: Sendable {
         }
     }
 
-    /// A GET instead, which "opens" if it succeeds.
-    package init(probing path: String, at host: String, port: Int, forwarding proxy: Proxies.Proxy?) {
+    /// A GET instead, which "opens" if its response has `marker`: a filter's page may have the status 200, too.
+    package init(probing path: String, for marker: String, at host: String, port: Int, forwarding proxy: Proxies.Proxy?)
+    {
         let target = URLParts.authority(host, port)
         (login, self.host, self.port, subject, awaited) = (nil, host, port, "GET \(path) at \(target)", .head)
         greeting = Self.request("GET \(proxy == nil ? "" : "http://" + target)\(path)", target, proxy)
+        self.marker = marker
     }
 
     private static func request(_ start: String, _ target: String, _ proxy: Proxies.Proxy?) -> [UInt8] {
         let authorization = proxy?.authorization.map { "Proxy-Authorization: \($0)\r\n" } ?? ""
-        return Array("\(start) HTTP/1.1\r\nHost: \(target)\r\n\(authorization)\r\n".utf8)
+        return Array("\(start) HTTP/1.1\r\nHost: \(target)\r\nCache-Control: no-cache\r\n\(authorization)\r\n".utf8)
     }
 
     package mutating func receive(_ more: some Sequence<UInt8>) -> Step {
         bytes += more
         if awaited == .head { return head() }
+        if awaited == .body, let marker {
+            if bytes.firstRange(of: marker.utf8) != nil { return .open([]) }
+            return bytes.count > Self.maximumHeadSize ? refusal("its response is not a member's") : .wait
+        }
         guard bytes.count >= 2 else { return .wait }
         switch (awaited, bytes[0], bytes[1]) {
         case (.method, 5, 0), (.login, 1, 0):
             guard let name = Self.counted(host) else { return refusal("its name is too long") }
-            let address = Proxies.bytes(of: host).map { [$0.count == 4 ? 1 : 4] + $0 } ?? [3] + name
+            var request: [UInt8] = [5, 1, 0]
+            if let address = Proxies.bytes(of: host) {
+                request.append(address.count == 4 ? 1 : 4)
+                request += address
+            } else {
+                request.append(3)
+                request += name
+            }
+            request += withUnsafeBytes(of: UInt16(truncatingIfNeeded: port).bigEndian) { [UInt8]($0) }
             (awaited, bytes) = (.reply, [])
-            return .send(
-                [5, 1, 0] + address + [UInt8(truncatingIfNeeded: port >> 8), UInt8(truncatingIfNeeded: port)])
+            return .send(request)
         case (.method, 5, 2):
             guard let login, let user = Self.counted(login.user),
                 let password = Self.counted(login.password)
@@ -93,7 +108,11 @@ package struct ProxyHandshake: Sendable {
             status = bytes.starts(with: "HTTP/1.".utf8) ? Int(digits) ?? 0 : 0
             bytes.removeFirst(end)
         } while (100..<200).contains(status)
-        guard !(200..<300).contains(status) else { return .open(bytes) }
+        if (200..<300).contains(status) {
+            guard marker != nil else { return .open(bytes) }
+            awaited = .body
+            return receive([])
+        }
         return refusal(status > 0 ? "status \(status)" : "its response is not HTTP", status: status)
     }
 

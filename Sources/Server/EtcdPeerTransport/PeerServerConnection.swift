@@ -299,6 +299,8 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         var headers: HTTPHeaders = [
             PeerHeader.serverVersion: core.settings.serverVersion,
             PeerHeader.clusterID: core.identity.clusterText, "Transfer-Encoding": "chunked",
+            // A member of etcd may read it through a caching proxy.
+            "Cache-Control": "no-store",
         ]
         if let port = channel?.remoteAddress?.port { headers.add(name: PeerHeader.remotePort, value: String(port)) }
         if start != .unknown { headers.add(name: PeerHeader.streamPosition, value: start.text) }

@@ -64,6 +64,9 @@ class Proxy(socketserver.BaseRequestHandler):
             self.request.sendall(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n")
         elif method == b"CONNECT":
             self.relay(port, b"HTTP/1.1 200 OK\r\n\r\n")
+        elif method == b"GET" and b"no-cache" not in first:
+            # What a cache may do.
+            self.request.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
         else:
             self.relay(port, b"", first)
 
@@ -91,6 +94,9 @@ class Firewall(socketserver.BaseRequestHandler):
             if CASE.endswith("refuses"):
                 self.request.recv(1 << 16)
                 self.request.sendall(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n")
+            if CASE.endswith("shows a page"):
+                self.request.recv(1 << 16)
+                self.request.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\nblocked")
             while CASE.endswith("hangs") and self.request.recv(1 << 16):
                 pass
 
