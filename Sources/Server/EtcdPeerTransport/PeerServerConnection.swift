@@ -397,6 +397,12 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     }
 
     private func write(_ part: HTTPServerResponsePart) {
+        var part = part
+        if case .head(var head) = part {
+            // A cache takes a response without a date for older than the stream that it has, and replays that.
+            head.headers.replaceOrAdd(name: "Date", value: HTTPDate.now)
+            part = .head(head)
+        }
         channel?.write(part, promise: nil)
     }
 

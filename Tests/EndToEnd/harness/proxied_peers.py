@@ -82,6 +82,9 @@ class Proxy(socketserver.BaseRequestHandler):
                     chunk = re.sub(rb"^([A-Z]+ )http://[^/]+", rb"\1", chunk)
                 if ready is near and chunk and not chunk.startswith(b"GET /version"):
                     tunnels.add(port)
+                if ready is far and not agreement and chunk.startswith(b"HTTP/1.1 2") and b"\r\nDate: " not in chunk:
+                    # A cache would keep what it has.
+                    return
                 (far if ready is near else near).sendall(chunk)
                 ready = select.select([near, far], [], [])[0][0]
                 if not (chunk := ready.recv(1 << 16)):

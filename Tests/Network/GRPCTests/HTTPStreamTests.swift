@@ -1,3 +1,4 @@
+import EtcdSockets
 import NIOCore
 import Testing
 

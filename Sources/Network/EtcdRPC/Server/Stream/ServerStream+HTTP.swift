@@ -1,4 +1,5 @@
 import CEtcdNGHTTP2
+import EtcdSockets
 import NIOCore
 
 /// A plain HTTP request on an HTTP/2 stream.

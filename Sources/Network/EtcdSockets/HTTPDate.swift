@@ -1,15 +1,15 @@
 import Glibc
 
 /// Times in the form of the `Date` header field (RFC 9110, section 6.6.1).
-enum HTTPDate {
+package enum HTTPDate {
     private static let days = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"]
     private static let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
 
     /// Now, such as `Sun, 06 Nov 1994 08:49:37 GMT`.
-    static var now: String { text(time(nil)) }
+    package static var now: String { text(time(nil)) }
 
     /// A time in seconds since 1970.
-    static func text(_ seconds: time_t) -> String {
+    package static func text(_ seconds: time_t) -> String {
         var seconds = seconds
         var parts = tm()
         gmtime_r(&seconds, &parts)
