@@ -57,7 +57,7 @@ def test_the_operator_causes_repairs_and_replacements():
 def test_small_stores_take_the_paths_of_large_ones():
     search(
         "stoppedInOrder stoppedInCompaction startedFromSavedIndex startedFromSavedFreeList defragmentedOffline storeChecked "
-        "compactionHashesCompared backupRestored newClusterForced transferResumed prefetched joined")
+        "compactionHashesCompared backupRestored newClusterForced transferResumed prefetched joined snapshotFileLost")
 
 
 def test_defragmentations_go_on_in_steps_and_break():

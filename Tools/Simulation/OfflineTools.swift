@@ -1,8 +1,9 @@
 import EtcdBackend
 import EtcdBolt
 import EtcdDataDirectory
+import EtcdWriteAheadLog
 
-/// What an operator does with `etcdutl` to the directory of a member that is down.
+/// What an operator does with `etcdutl` and `rm` to the directory of a member that is down.
 extension SimulatedMachine {
     /// `etcdutl defrag`, with whatever is wrong with the disk. Now and then it is etcd's, which keeps no checksums.
     func defragmentOffline() {
@@ -17,6 +18,30 @@ extension SimulatedMachine {
             world.recorder.note(.defragmentedOffline, number)
         } catch {
             world.recorder.check(diskIsFaulty || powerIsLost, "m\(number)'s database cannot be defragmented: \(error)")
+        }
+    }
+
+    /// Deletes the newest snapshot file, if the log still leads there from an older one.
+    func loseSnapshotFile() {
+        withoutFaults {
+            let paths = MemberPaths(configuration)
+            var snapshots = SnapshotDirectory(disk: disk, path: paths.snapshots)
+            snapshots.setsDamageAside = false
+            guard let name = try? disk.list(paths.snapshots).filter({ $0.hasSuffix(".snap") }).max() else { return }
+            let (path, aside) = ("\(paths.snapshots)/\(name)", "\(paths.member)/\(name)")
+            do {
+                try disk.rename(path, to: aside)
+                let start = try? LogStart(log: paths.wal, snapshots: snapshots)
+                if let start, start.place.index < start.recordWithoutFile?.index ?? 0 {
+                    try disk.remove(aside)
+                    world.recorder.note(.snapshotFileLost, number)
+                } else {
+                    try disk.rename(aside, to: path)
+                }
+                for folder in [paths.snapshots, paths.member] { try disk.synchronizeDirectory(folder) }
+            } catch {
+                world.recorder.violate("m\(number)'s snapshot file cannot be moved: \(error)")
+            }
         }
     }
 

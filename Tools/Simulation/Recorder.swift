@@ -32,7 +32,7 @@ final class Recorder {
         case waitedForCompaction, prefetched, waitedForSnapshot
         case readMoved, readCopied, readTimedOut, readEndedNearQuota
         case joined, responseWaited, readAgain, endedWithoutLeader, addedInHaste, streamResumed, repeatSkipped,
-            surveyedWAL
+            surveyedWAL, snapshotFileLost
     }
 
     /// One happening; the numbers mean what the kind says.

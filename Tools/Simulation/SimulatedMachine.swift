@@ -97,6 +97,7 @@ final class SimulatedMachine {
             defragmentOffline()
             if powerIsLost { cutPower() }
         }
+        if runs.isMultiple(of: 5), !isInjured { loseSnapshotFile() }
         if mayLackChecksums { world.injuries.undoUndetectableFlip(on: self) }
         if !isInjured, endedInDefragmentation || random.one(in: 3) { checkOffline() }
         do {

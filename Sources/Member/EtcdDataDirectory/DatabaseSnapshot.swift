@@ -52,6 +52,7 @@ extension RestoredLog {
             guard !cluster.confState.voters.isEmpty else { throw StartError("it lists no voting member") }
             let place = SnapshotMetadata(confState: cluster.confState, index: index, term: term)
             let made = Snapshot(data: try keyTree(upTo: index, cluster).encoded(), metadata: place)
+            try HistoryFile(beside: snapshots.path, on: snapshots.disk).expect(place, madeFrom: self)
             try snapshots.save(made)
             // A second record of a leader's snapshot would once more drop the entries before it.
             if index > snapshot.metadata.index {

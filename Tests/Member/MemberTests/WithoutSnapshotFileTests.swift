@@ -46,12 +46,16 @@ import Testing
     func aDirectoryWithoutThemOpens(isPurged: Bool, keepsOldFile: Bool) throws {
         var (image, cluster, contents) = try killed()
         if isPurged { try purge(&image) }
+        let indexes = try image.paths(".snap").map { try #require(UInt64($0.dropLast(5).suffix(16), radix: 16)) }
+        let logBeginning = isPurged ? indexes[indexes.count - 1] : keepsOldFile ? indexes[0] : 0
         for path in image.paths(".snap").dropFirst(keepsOldFile ? 1 : 0) { image.files[path] = nil }
         func check(_ member: SimulatedMember) throws {
             try member.elect()
             #expect(member.core.isLeader && member.core.applier.cluster == cluster)
             #expect(member.core.confState.learners.count == 1)
             #expect(try member.contents() == contents)
+            // Otherwise it could repair nobody who has stopped within the entries that its start has passed over.
+            #expect(member.core.history.record.lineage.lastUnseen <= logBeginning)
             if !isPurged { #expect(member.core.applier.keyTree.value(at: "/1/old") != nil) }
         }
         let member = try image.start()

@@ -55,7 +55,7 @@ package struct HistoryFile: Sendable {
     private let file: SmallFile
     /// Its name when the confirmation was withdrawn on a full disk, which has room for a new name and not for a new file.
     private let unconfirmed: SmallFile
-    /// The lineage of the last snapshot that a leader has sent, for a start that has to finish its installation.
+    /// The lineage of the last snapshot that did not come from applying the log, for the start after it.
     private let incoming: SmallFile
 
     /// The file that belongs to the database in the folder `snapshots`.
@@ -78,6 +78,17 @@ package struct HistoryFile: Sendable {
         let isSaved = read().map { $0.lineage.through >= Self.read(incoming)?.lineage.through ?? 0 } ?? false
         if !isSaved { try write(record) }
         try incoming.write(Self.encoded(HistoryRecord(lineage)))
+    }
+
+    /// A start is about to record a snapshot of the database, after which the entries before it are not read any more.
+    func expect(_ snapshot: SnapshotMetadata, madeFrom log: RestoredLog) throws(DiskError) {
+        let record = load(log)
+        var lineage = record.lineage
+        // The log's commit index may be behind what the database has applied.
+        if log.term(at: snapshot.index) == snapshot.term {
+            for entry in log.entries where entry.index <= snapshot.index { lineage.note(entry) }
+        }
+        try expect(lineage.at(snapshot.index), after: record)
     }
 
     /// Nil if there is no file, or it is not intact.
