@@ -250,7 +250,7 @@ import Testing
             let bytes = round < 2 ? 100 : window.size
             now += time(bytes)
             window.noteWrite(bytes: bytes, milliseconds: time(bytes))
-            window.noteLatency(time(bytes), bytes: bytes, isLight: bytes <= 1 << 20, now: now)
+            window.noteLatency(time(bytes), of: .init(bytes: bytes, isLight: bytes <= 1 << 20), now: now)
             batches.append(time(bytes))
         }
         let allowed = Int64(3 * sync / 2)...4 * time(1 << 20)
@@ -266,12 +266,41 @@ import Testing
             let latency = sync + Int64(40 * bytes >> 20)
             now += latency
             window.noteWrite(of: log, bytes: 0, milliseconds: sync)
-            window.noteLatency(latency, bytes: bytes, isLight: bytes <= 1 << 20, now: now)
+            window.noteLatency(latency, of: .init(bytes: bytes, isLight: bytes <= 1 << 20), now: now)
             return latency
         }
         for sync in [5, 5, hiccup] { _ = write(100, sync: sync) }
         let latencies = (0..<10).map { _ in write(window.size, sync: 5) }
         #expect(latencies.allSatisfy { $0 < 400 }, "\(latencies)")
+    }
+
+    /// A flood keeps 30 MB in flight, and its last proposal waits for a slow sync that comes after each `calm`.
+    @Test(arguments: [(10, true), (1_900, true), (2_100, false), (60_000, false)] as [(Int64, Bool)])
+    func hiccupsOpenTheWindowOnlyIfTheyTakeMostOfTheTime(calm: Int64, opens: Bool) {
+        var window = ProposalWindow(.init(minimum: 1 << 20, maximum: 256 << 20))
+        var (now, sizes) = (Int64(0), [Int]())
+        for _ in 0..<2 {
+            now += calm + 2_000
+            for sync: Int64 in [5, 2_000] { window.noteWrite(bytes: 0, milliseconds: sync) }
+            window.noteLatency(2_000, of: .init(bytes: 30 << 20, isLight: false), now: now)
+            sizes.append(window.size >> 20)
+        }
+        #expect(sizes == [4, opens ? 60 : 4])
+    }
+
+    /// Each 40 ms the link carries a mebibyte. Word of the first three is held up, and comes with that of the fourth.
+    @Test func lateAcknowledgementsDoNotMakeALinkSeemFaster() {
+        var queue = ProposalQueue(.init(minimum: 1 << 20, maximum: 256 << 20))
+        queue.window.noteLatency(40, of: .init(bytes: 1 << 20, isLight: true), now: 0)
+        var flights: [ProposalQueue.Flight] = []
+        for now: Int64 in [0, 40, 80, 120] {
+            let data = [UInt8](repeating: 0, count: 1 << 20)
+            queue.add(.init(id: 1, data: data, lane: .large, deadline: .max, stamp: now), from: .init())
+            queue.launch(now: now)
+            flights += queue.launched
+        }
+        for flight in flights { queue.land(flight, now: flight.sentAt == 120 ? 160 : nil) }
+        #expect(flights.count == 4 && queue.window.size == 4 << 20)
     }
 
     /// Forwarded entries of a window each, at a leader that commits one in each second until its log stands still. A change of

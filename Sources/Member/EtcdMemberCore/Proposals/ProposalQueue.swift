@@ -73,7 +73,7 @@ struct ProposalQueue {
         var lastID: UInt64?
         var sentAt: Int64
         /// Set for a batch's last flight in the fullest lane, whose latency is measured: all bytes that were in flight with it.
-        var probe: (bytes: Int, isLight: Bool)?
+        var probe: ProposalWindow.Load?
     }
 
     /// A batch is cut into flights of this part of the window, so that its room comes back while the rest keeps the links busy.
@@ -96,6 +96,8 @@ struct ProposalQueue {
     private var taken = SIMD3<Int>()
     /// By lane, when a flight last arrived.
     private var movedAt = SIMD3<Int64>(repeating: .min)
+    /// What is in flight was sent since then.
+    private var inFlightSince: Int64 = 0
     /// The bytes that a quorum has committed and this leader has yet to apply. They take no room in the log any more, but they are on
     /// their way into the backend.
     var unapplied = 0
@@ -187,6 +189,7 @@ struct ProposalQueue {
         var flight = Flight(sentAt: now)
         var largest = 0
         launched.removeAll(keepingCapacity: true)
+        if bytesInFlight == 0 { inFlightSince = now }
         for position in batch.indices {
             let bytes = batch[position].data.count
             flight.bytes[batch[position].lane.rawValue] += bytes
@@ -202,7 +205,9 @@ struct ProposalQueue {
         let lane = taken.indices.last { taken[$0] == fullest } ?? 0
         if let place = launched.lastIndex(where: { $0.bytes[lane] > 0 }) {
             // Each lane may always have the minimum, or one entry.
-            launched[place].probe = (taken.wrappedSum(), fullest <= max(window.bounds.minimum, largest))
+            launched[place].probe = ProposalWindow.Load(
+                bytes: taken.wrappedSum(), isLight: fullest <= max(window.bounds.minimum, largest),
+                sendingTime: now - inFlightSince)
         }
         batch.removeAll(keepingCapacity: batch.capacity <= 1_024)
         batchBytes = 0
@@ -212,10 +217,11 @@ struct ProposalQueue {
     mutating func land(_ flight: Flight, now: Int64?) {
         taken &-= flight.bytes
         invariant(taken.min() >= 0, "a flight has landed twice")
+        inFlightSince = max(inFlightSince, flight.sentAt)
         guard let now else { return }
         for lane in movedAt.indices where flight.bytes[lane] > 0 { movedAt[lane] = now }
         guard let probe = flight.probe else { return }
-        window.noteLatency(now - flight.sentAt, bytes: probe.bytes, isLight: probe.isLight, now: now)
+        window.noteLatency(now - flight.sentAt, of: probe, now: now)
     }
 
     /// Takes out what has timed out, and returns how many of those were other members'. Nothing does in a lane that has moved

@@ -16,6 +16,15 @@ struct ProposalWindow {
         case peer
     }
 
+    /// What was in flight with a proposal, itself included.
+    struct Load {
+        var bytes: Int
+        /// Whether the window could not have let fewer through.
+        var isLight: Bool
+        /// The milliseconds over which they were sent.
+        var sendingTime: Int64 = 0
+    }
+
     /// The bytes in flight may add this many milliseconds to a latency, or twice that of a light load if that is more. It is also
     /// long enough for a batch to make its sync and its messages count for little.
     static let tolerance: Int64 = 20
@@ -33,7 +42,9 @@ struct ProposalWindow {
     /// The last latency of a light load.
     private var base: Int64 = 0
     /// The heaviest load that took too long, until it is known whether its bytes were the reason, and when it ended.
-    private var suspect: (bytes: Int, latency: Int64, end: Int64)?
+    private var suspect: (load: Load, latency: Int64, end: Int64)?
+    /// When the last two hiccups ended.
+    private var hiccupEnds = (before: Int64.min, last: Int64.min)
     /// By log, how long the last two syncs took and the present one has taken so far, in milliseconds.
     private var syncs = (before: SIMD2<Int64>(), last: SIMD2<Int64>(), present: SIMD2<Int64>())
     /// By log, the bytes of the write that last made its syncs look slower.
@@ -88,27 +99,32 @@ struct ProposalWindow {
     /// The writes that are under way have taken so many milliseconds.
     mutating func notePresentWrites(own: Int64, peer: Int64) { syncs.present = SIMD2(own, peer) }
 
-    /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isLight` if the window could not have let
-    /// fewer through.
-    mutating func noteLatency(_ latency: Int64, bytes: Int, isLight: Bool, now: Int64) {
-        // As a base it would outlast the hiccup, and the bytes could then queue for as long. Hiccups that recur still open the window.
-        if latency > allowed, latency <= 2 * hiccup { return measured = max(measured, 2 * bytes) }
+    /// A proposal took `latency` milliseconds.
+    mutating func noteLatency(_ latency: Int64, of load: Load, now: Int64) {
+        let (bytes, start) = (load.bytes, now - latency)
+        // As a base it would outlast the hiccup, and the bytes could then queue for as long.
+        if latency > allowed, latency <= 2 * hiccup {
+            if start >= hiccupEnds.last { hiccupEnds = (hiccupEnds.last, now) }
+            // Where hiccups take most of the time, no other measurement opens the window.
+            if start - latency < hiccupEnds.before { measured = max(measured, 2 * bytes) }
+            return
+        }
         // If far fewer bytes then take as long, everything has become slower, and a small window would only make requests time out.
         let isAsSlow = suspect.map {
-            now - latency >= $0.end && 3 * bytes <= 2 * $0.bytes && 8 * latency >= 7 * $0.latency
+            start >= $0.end && 3 * bytes <= 2 * $0.load.bytes && 8 * latency >= 7 * $0.latency
                 && 2 * latency <= 3 * $0.latency
         }
-        guard isLight || isAsSlow == true else {
-            judge(latency, bytes: bytes)
+        guard load.isLight || isAsSlow == true else {
+            judge(latency, of: load)
             if latency <= allowed {
                 suspect = nil
-            } else if suspect.map({ bytes >= $0.bytes || 2 * latency > 3 * $0.latency }) ?? true {
-                suspect = (bytes, latency, now)
+            } else if suspect.map({ bytes >= $0.load.bytes || 2 * latency > 3 * $0.latency }) ?? true {
+                suspect = (load, latency, now)
             }
             return
         }
         base = latency
-        if let suspect = suspect.take() { judge(suspect.latency, bytes: suspect.bytes) }
+        if let suspect = suspect.take() { judge(suspect.latency, of: suspect.load) }
         // Only more bytes can show whether the time went into these.
         measured = max(measured, 2 * bytes)
     }
@@ -119,10 +135,12 @@ struct ProposalWindow {
         return fixed + max(2 * fixed, Self.tolerance)
     }
 
-    private mutating func judge(_ latency: Int64, bytes: Int) {
+    private mutating func judge(_ latency: Int64, of load: Load) {
         base = min(base, latency)
+        // Bytes may count as in flight long after they have crossed the link, so none moved faster than they were sent (as in BBR).
+        let (bytes, time) = (load.bytes, max(1, latency, load.sendingTime))
         // By the rate that was seen, which is no more than the link's. A full link adds no time until the bytes exceed what it holds.
-        let fitting = min(bytes * Int(allowed) / Int(max(1, latency)), bytes * Self.maximumGrowth)
+        let fitting = min(bytes * Int(allowed) / Int(time), bytes * Self.maximumGrowth)
         // A load that did not fill the window and was quick says nothing against it.
         measured = latency <= allowed ? max(min(measured, bytes * Self.maximumGrowth), fitting) : fitting
     }
