@@ -144,11 +144,17 @@ package struct MemberConfiguration: Sendable {
                 }
             }
         } else {
+            // etcd ignores all else beside a file. But without this setting the version would rise, and lock that etcd out.
+            let hold = "max-cluster-version"
+            _ = EnvironmentReading.read(
+                environment.filter { $0.key == FlagDefinition.environmentName(hold) }, into: settings)
+            let held = settings.value(of: hold)
             settings.forgetAll()
             switch readFile(path) {
             case .success(let text): FileReading.read(text, file: path, into: settings)
             case .failure(let error): error.mistakes.forEach { settings.note($0.text) }
             }
+            if let held, settings.text(hold).isEmpty { settings.set(hold, held) }
             notes.append(.fileLoaded(path))
         }
         settings.checkNames()

@@ -11,7 +11,8 @@ extension MemberConfiguration {
     /// Flags that are not settings of a member.
     static let commandFlags: [FlagDefinition] = [
         .text(
-            "config-file", "Path to a configuration file; all other flags and environment variables are then ignored."
+            "config-file",
+            "Path to a configuration file; all other flags and environment variables but --max-cluster-version are then ignored."
         )
         .notInFile(),
         .toggle("version", false, "Print the version and exit.").notInFile(),

@@ -25,6 +25,13 @@ import Testing
         }
     }
 
+    @Test(arguments: [("name: a", "3.5"), ("max-cluster-version: '3.4'", "3.4")])
+    func theClusterVersionIsHeldBesideAFile(file: String, held: String) throws {
+        let byFlag = try parse(file, ["--config-file=etcd.yml", "--max-cluster-version=3.5"])
+        let byVariable = try parse(file, environment: ["ETCD_MAX_CLUSTER_VERSION": "3.5"])
+        #expect([byFlag, byVariable].map(\.maximumClusterVersion.series) == [held, held])
+    }
+
     /// The file that etcd ships as an example has nearly this shape.
     @Test func aWholeFile() throws {
         let configuration = try parse(
