@@ -284,7 +284,7 @@ let networkTargets = group(
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
         library("EtcdTunnel", ["EtcdGoText", .product(name: "NIOCore", package: "swift-nio")]),
-        library("EtcdSockets", ["EtcdResolver", "EtcdThreads", "EtcdTunnel"] + nio),
+        library("EtcdSockets", ["EtcdGoText", "EtcdResolver", "EtcdThreads", "EtcdTunnel"] + nio),
         library("EtcdHTTPClient", ["EtcdInvariants", "EtcdSockets", "EtcdTunnel"] + nio),
         library(
             "EtcdBucket",

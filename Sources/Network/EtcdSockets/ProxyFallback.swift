@@ -1,11 +1,9 @@
 import EtcdTunnel
 import NIOCore
+import NIOHTTP1
 import NIOPosix
 
-/// Connects to a member directly, unless it responds only through the environment's proxy. etcd always takes the proxy, but one
-/// that is set for S3 or the web must not come between members that reach each other.
-///
-/// A way is proved by a request, since firewalls and proxies accept connections, too. Confined to the event loop.
+/// Connects to a member by the way that a ``ProxyChoice`` finds. Confined to the event loop.
 package final class ProxyFallback {
     package typealias Initializer = @Sendable (any Channel) -> EventLoopFuture<Void>
     /// Makes a TCP connection; to a proxy, maybe with TLS.
@@ -34,17 +32,15 @@ package final class ProxyFallback {
         case through(Proxies.Proxy)
     }
 
-    /// As for a name's next address (RFC 8305).
-    private static let headStart = TimeAmount.milliseconds(250)
-
     private let host: String
     private let port: Int
     private let loop: any EventLoop
     private let timeout: TimeAmount
     private let secure: Secure?
     private let open: Open
+    private var choice = ProxyChoice()
 
-    /// - Parameter timeout: for each response that proves a way.
+    /// - Parameter timeout: for the response to each probe.
     package init(
         to host: String, port: Int, on loop: any EventLoop, timeout: TimeAmount, secure: Secure?, open: @escaping Open
     ) {
@@ -53,6 +49,7 @@ package final class ProxyFallback {
         )
     }
 
+    /// To be called once.
     package func connect(_ setUp: @escaping SetUp) -> EventLoopFuture<any Channel> {
         loop.preconditionInEventLoop()
         return way().assumeIsolated().flatMap { [self, secure] way in
@@ -81,23 +78,30 @@ package final class ProxyFallback {
             return loop.makeSucceededFuture(.direct(proxyFailure: error))
         }
         guard let proxy else { return loop.makeSucceededFuture(.direct(proxyFailure: nil)) }
-        // The first result of each promise counts.
-        let (way, hasDirectFailed) = (loop.makePromise(of: Way.self), loop.makePromise(of: Bool.self))
-        let timer = loop.scheduleTask(in: Self.headStart) { hasDirectFailed.succeed(false) }
-        prove(nil).whenComplete { result in
-            guard case .success = result else { return hasDirectFailed.succeed(true) }
-            way.succeed(.direct(proxyFailure: nil))
-            hasDirectFailed.fail(CancellationError())
-            timer.cancel()
+        let way = loop.makePromise(of: Way.self)
+        let timer = loop.assumeIsolated().scheduleTask(in: ProxyChoice.headStart) { [self] in
+            carryOut(choice.take(.headStartEnded), proxy, way)
         }
-        hasDirectFailed.futureResult.assumeIsolated().flatMap { [self] hasFailed in
-            prove(proxy).assumeIsolated().flatMap { [self] () -> EventLoopFuture<Way> in
-                guard hasFailed else { return loop.makeSucceededFuture(.through(proxy)) }
-                // The member may have started since.
-                return prove(nil).map { .direct(proxyFailure: nil) }.recover { _ in .through(proxy) }
-            }.nonisolated()
-        }.nonisolated().recover { .direct(proxyFailure: $0) }.cascade(to: way)
-        return way.futureResult
+        carryOut(.probe(.direct), proxy, way)
+        return way.futureResult.always { _ in timer.cancel() }
+    }
+
+    private func carryOut(
+        _ action: ProxyChoice.Action?, _ proxy: Proxies.Proxy, _ way: EventLoopPromise<Way>,
+        proxyFailure: (any Error)? = nil
+    ) {
+        switch action {
+        case nil: break
+        case .connect(.direct): way.succeed(.direct(proxyFailure: proxyFailure))
+        case .connect(.proxy): way.succeed(.through(proxy))
+        case .probe(let probed):
+            probe(through: probed == .proxy ? proxy : nil).assumeIsolated().whenComplete { [self] result in
+                switch result {
+                case .success: carryOut(choice.take(.responded(probed)), proxy, way)
+                case .failure(let error): carryOut(choice.take(.failed(probed)), proxy, way, proxyFailure: error)
+                }
+            }
+        }
     }
 
     /// As in Go, an HTTP proxy forwards requests without TLS, and gives a tunnel to those with it.
@@ -105,11 +109,14 @@ package final class ProxyFallback {
         secure == nil && proxy?.scheme != .socks5 ? proxy : nil
     }
 
-    private func prove(_ proxy: Proxies.Proxy?) -> EventLoopFuture<Void> {
-        let probe = ProxyHandshake(
-            probing: "/version", for: "\"etcdserver\"", at: host, port: port, forwarding: forwarding(proxy))
-        return secured(through: proxy).flatMap { [timeout] in ProxyTunnel(probe).open(on: $0, timeout: timeout) }
-            .map { $0.close(promise: nil) }
+    private func probe(through proxy: Proxies.Proxy?) -> EventLoopFuture<Void> {
+        secured(through: proxy).flatMapThrowing { [forwarding = forwarding(proxy)] in
+            try Self.prepare($0) {
+                try $0.pipeline.syncOperations.addHTTPClientHandlers()
+                guard let forwarding else { return }
+                try $0.pipeline.syncOperations.addHandler(ForwardedRequests(authorization: forwarding.authorization))
+            }
+        }.flatMap { [host, port, timeout] in VersionProbe.run(on: $0, host: host, port: port, timeout: timeout) }
     }
 
     /// A connection that is ready for HTTP's handlers.

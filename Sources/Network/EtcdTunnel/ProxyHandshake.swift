@@ -17,7 +17,7 @@ package struct ProxyHandshake: Sendable {
         case refused(TunnelRefusal)
     }
 
-    private enum Awaited { case head, body, method, login, reply }
+    private enum Awaited { case head, method, login, reply }
 
     /// Proxies send a few headers.
     private static let maximumHeadSize = 64 << 10
@@ -29,8 +29,6 @@ package struct ProxyHandshake: Sendable {
     private let subject: String
     private let host: String
     private let port: Int
-    /// What a probe's response must contain.
-    private var marker: String?
     private var awaited: Awaited
     private var bytes: [UInt8] = []
 
@@ -41,31 +39,15 @@ package struct ProxyHandshake: Sendable {
         if proxy.scheme == .socks5 {
             (awaited, greeting) = (.method, proxy.login == nil ? [5, 1, 0] : [5, 2, 0, 2])
         } else {
-            (awaited, greeting) = (.head, Self.request("CONNECT \(target)", target, proxy))
+            let authorization = proxy.authorization.map { "Proxy-Authorization: \($0)\r\n" } ?? ""
+            awaited = .head
+            greeting = Array("CONNECT \(target) HTTP/1.1\r\nHost: \(target)\r\n\(authorization)\r\n".utf8)
         }
-    }
-
-    /// A GET instead, which "opens" if its response has `marker`: a filter's page may have the status 200, too.
-    package init(probing path: String, for marker: String, at host: String, port: Int, forwarding proxy: Proxies.Proxy?)
-    {
-        let target = URLParts.authority(host, port)
-        (login, self.host, self.port, subject, awaited) = (nil, host, port, "GET \(path) at \(target)", .head)
-        greeting = Self.request("GET \(proxy == nil ? "" : "http://" + target)\(path)", target, proxy)
-        self.marker = marker
-    }
-
-    private static func request(_ start: String, _ target: String, _ proxy: Proxies.Proxy?) -> [UInt8] {
-        let authorization = proxy?.authorization.map { "Proxy-Authorization: \($0)\r\n" } ?? ""
-        return Array("\(start) HTTP/1.1\r\nHost: \(target)\r\nCache-Control: no-cache\r\n\(authorization)\r\n".utf8)
     }
 
     package mutating func receive(_ more: some Sequence<UInt8>) -> Step {
         bytes += more
         if awaited == .head { return head() }
-        if awaited == .body, let marker {
-            if bytes.firstRange(of: marker.utf8) != nil { return .open([]) }
-            return bytes.count > Self.maximumHeadSize ? refusal("its response is not a member's") : .wait
-        }
         guard bytes.count >= 2 else { return .wait }
         switch (awaited, bytes[0], bytes[1]) {
         case (.method, 5, 0), (.login, 1, 0):
@@ -108,11 +90,7 @@ package struct ProxyHandshake: Sendable {
             status = bytes.starts(with: "HTTP/1.".utf8) ? Int(digits) ?? 0 : 0
             bytes.removeFirst(end)
         } while (100..<200).contains(status)
-        if (200..<300).contains(status) {
-            guard marker != nil else { return .open(bytes) }
-            awaited = .body
-            return receive([])
-        }
+        if (200..<300).contains(status) { return .open(bytes) }
         return refusal(status > 0 ? "status \(status)" : "its response is not HTTP", status: status)
     }
 

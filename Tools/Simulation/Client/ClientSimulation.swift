@@ -48,6 +48,7 @@ package final class ClientSimulation {
             let surroundings = SimulatedSurroundings(number, cluster)
             surroundings.isNarrow = number == 3 && random.one(in: 3)
             surroundings.isBalanced = number == 4
+            surroundings.needsProxy = number == 2 ? random.pick([nil, false, true]) : nil
             surroundings.dialled = { [unowned self] connection, member in
                 guard cutsNext.remove(member.number) != nil else { return }
                 connection.isMute = random.one(in: 2)

@@ -26,6 +26,8 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
     var isNarrow = false
     /// Whether its only endpoint is a TCP load balancer, which takes the voters in turn.
     var isBalanced = false
+    /// Whether an HTTP proxy is set, and if so whether it is the only way to the members, or leads nowhere.
+    var needsProxy: Bool?
     private var turn = 0
     /// Called for each connection that is made.
     var dialled: ((ModelConnection, ModelMember) -> Void)?
@@ -90,6 +92,20 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
             let wrong: [any Route] = random.one(in: 2) ? [WrongRoute(refuses: true, simulator: simulator)] : []
             return simulator.after(100) { found(.success(wrong + [service])) }
         }
+        guard needsProxy == true else { return findMember(at: endpoint, found) }
+        // Name servers behind a proxy refuse, or are silent for seconds.
+        simulator.after(random.pick([200, 10_000_000])) { found(.failure(EtcdError(.unavailable, "no such host"))) }
+    }
+
+    func tunnelLookup(for endpoint: Etcd.Endpoint) -> RouteLookup? {
+        guard let needsProxy, endpoint.host != ModelService.host else { return nil }
+        return { [self] found in
+            guard !needsProxy else { return findMember(at: endpoint, found) }
+            simulator.after(100) { [self] in found(.success([WrongRoute(refuses: true, simulator: simulator)])) }
+        }
+    }
+
+    private func findMember(at endpoint: Etcd.Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void) {
         let voters = cluster.members.filter { !$0.isLearner }
         turn += 1
         let member = cluster.members.first { endpoint.host == "m\($0.number)" } ?? voters[turn % voters.count]

@@ -1,5 +1,6 @@
 internal import EtcdMessages
 internal import EtcdRPCClient
+internal import EtcdTunnel
 internal import NIOCore
 
 /// One attempt to connect to an endpoint, at all its addresses. The first connection that is ready wins (RFC 8305).
@@ -9,8 +10,6 @@ final class Dial {
 
     /// How long an attempt that has timed out may still succeed: gRPC's connect timeout, which etcd's client never shortens.
     private static let maximumTimeout = TimeAmount.seconds(20)
-    /// How long an address has before the next one is tried in parallel, as the RFC recommends.
-    private static let headStart = TimeAmount.milliseconds(250)
 
     private let endpoint: Endpoint
     private let configuration: Configuration
@@ -45,7 +44,7 @@ final class Dial {
         }
         tunnelLookup = surroundings.tunnelLookup(for: endpoint)
         // Behind a proxy, name servers may be silent.
-        if tunnelLookup != nil { nextRoute = surroundings.schedule(in: Self.headStart, tryNext) }
+        if tunnelLookup != nil { nextRoute = surroundings.schedule(in: ProxyChoice.headStart, tryNext) }
         look { surroundings.findRoutes(to: endpoint, $0) }
     }
 
@@ -88,7 +87,9 @@ final class Dial {
         let probe = sendsProbe ? Probe(over: connection) : nil
         connections.append((connection, probe))
         probe?.send()
-        if !routes.isEmpty || tunnelLookup != nil { nextRoute = surroundings.schedule(in: Self.headStart, tryNext) }
+        if !routes.isEmpty || tunnelLookup != nil {
+            nextRoute = surroundings.schedule(in: ProxyChoice.headStart, tryNext)
+        }
     }
 
     private func heard(_ connection: Connection, _ event: Connection.Event) {
