@@ -283,6 +283,10 @@ import Testing
             now += calm + 2_000
             for sync: Int64 in [5, 2_000] { window.noteWrite(bytes: 0, milliseconds: sync) }
             window.noteLatency(2_000, of: .init(bytes: 30 << 20, isLight: false), now: now)
+            // What follows the hiccup at once is not another.
+            for step in 1...3 as ClosedRange<Int64> where calm > 1_000 {
+                window.noteLatency(100, of: .init(bytes: 90 << 20, isLight: false), now: now + 100 * step)
+            }
             sizes.append(window.size >> 20)
         }
         #expect(sizes == [4, opens ? 60 : 4])

@@ -104,6 +104,7 @@ struct ProposalWindow {
         let (bytes, start) = (load.bytes, now - latency)
         // As a base it would outlast the hiccup, and the bytes could then queue for as long.
         if latency > allowed, latency <= 2 * hiccup {
+            guard 2 * latency >= hiccup else { return }
             if start >= hiccupEnds.last { hiccupEnds = (hiccupEnds.last, now) }
             // Where hiccups take most of the time, no other measurement opens the window.
             if start - latency < hiccupEnds.before { measured = max(measured, 2 * bytes) }
