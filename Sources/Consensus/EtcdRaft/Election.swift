@@ -153,12 +153,26 @@ extension Replica {
             stepFollower(message)
         case .voteResponse where role == .candidate, .preVoteResponse where role == .preCandidate:
             handleVoteResponse(message)
+        case .voteResponse where !message.reject: handleLateVote(message)
         case .timeoutNow:
             note(
                 .debug,
                 "\(id.hex) [term \(term) state \(role.rawValue)] ignored MsgTimeoutNow from \(message.from.hex)")
         default: break
         }
+    }
+
+    /// A pre-vote leaves term, vote and log as they were, so the candidacy before it can still be won. Otherwise a voter that needs
+    /// longer than an election timeout to write its vote would elect nobody.
+    private func handleLateVote(_ message: Message) {
+        guard var supporters, message.term == term, tracker[id] != nil else { return }
+        invariant(vote == id, "a candidate has voted for another in its term")
+        note(.info, "\(id.hex) received a late \(message.type.name) from \(message.from.hex) at term \(term)")
+        supporters.insert(message.from)
+        self.supporters = supporters
+        guard tracker.configuration.voters.voteResult({ supporters.contains($0) }) == .won else { return }
+        becomeLeader()
+        broadcastAppend()
     }
 
     private func handleVoteResponse(_ message: Message) {

@@ -71,6 +71,8 @@ struct ProgressTracker {
         if votes[id] == nil { votes[id] = granted }
     }
 
+    var supporters: Set<UInt64> { Set(votes.filter(\.value).keys) }
+
     /// The state of the election, with the numbers of votes for and against.
     func tallyVotes() -> (granted: Int, rejected: Int, result: VoteResult) {
         var granted = 0

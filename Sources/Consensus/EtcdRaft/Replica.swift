@@ -65,6 +65,8 @@ final class Replica {
     /// See ``RawNode/damage``.
     var damage: LogDamage?
     var leadership = Leadership()
+    /// On a pre-candidate whose candidacy in this term has timed out, who has voted for it.
+    var supporters: Set<UInt64>?
     var readStates: [ReadState] = []
     /// Messages to other members that may be sent at once.
     var messages: [Message] = []
@@ -164,6 +166,7 @@ extension Replica {
             random >= 0 && random < settings.electionTicks, "the random number \(random) is out of its bound")
         randomizedElectionTimeout = settings.electionTicks + random
         tracker.resetVotes()
+        supporters = nil
         tracker.resetProgress(next: log.lastIndex + 1, own: id)
         leadership = Leadership()
     }
@@ -186,6 +189,7 @@ extension Replica {
     /// Starts a pre-vote, which changes neither term nor vote.
     func becomePreCandidate() {
         invariant(role != .leader, "invalid transition [leader -> pre-candidate]")
+        if role == .candidate { supporters = tracker.supporters }
         tracker.resetVotes()
         leader = 0
         role = .preCandidate

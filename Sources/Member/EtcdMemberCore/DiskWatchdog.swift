@@ -6,8 +6,9 @@ import EtcdRaftMessages
 struct DiskWatchdog {
     private struct Write {
         var orderedAt: (tick: Int, milliseconds: Int64)
-        /// Of its last entry; nil for a vote.
+        /// Of its last entry; nil if it has none.
         var index: UInt64?
+        var isVote: Bool
         /// The ticks for which a quorum did not have its entries.
         var uncommittedTicks = 0
         /// Those of them that went into the quorum's disks, and not into the distance.
@@ -19,7 +20,7 @@ struct DiskWatchdog {
 
     /// Tells the writes that need a sync from those that have only a commit index.
     private struct SyncFilter {
-        private var last = HardState()
+        private(set) var last = HardState()
 
         mutating func needsSync(_ order: Message) -> Bool {
             let state = order.term == 0 ? last : HardState(term: order.term, vote: order.vote)
@@ -64,6 +65,8 @@ struct DiskWatchdog {
 
     var isWriting: Bool { !outstanding.isEmpty }
 
+    var isWritingVote: Bool { outstanding.contains(where: \.isVote) }
+
     /// The whole heartbeat intervals that the present write has taken.
     var presentWrite: Int { max(0, silence - 1) }
 
@@ -82,8 +85,10 @@ struct DiskWatchdog {
     }
 
     mutating func ordered(_ order: Message, now: Int64) {
+        let before = filters.ordered.last
         guard filters.ordered.needsSync(order) else { return }
-        outstanding.append(Write(orderedAt: (ticks, now), index: order.entries.last?.index))
+        let isVote = order.vote != 0 && filters.ordered.last != before
+        outstanding.append(Write(orderedAt: (ticks, now), index: order.entries.last?.index, isVote: isVote))
     }
 
     /// The log has written `orders` together.

@@ -266,6 +266,8 @@ package final class MemberCore {
         }
         if isOnlyVoter, history.ignores(message, members: lastOverview?.cluster ?? applier.cluster) { return }
         guard history.follows(message) else { return }
+        // The response would leave together with the vote, and start an election against the leader that this makes.
+        if message.type == .preVote, watchdog.isWritingVote { return }
         if message.type == .append, let refusal = refusal(ofAppend: message) { return output.refusal = refusal }
         if message.type == .append, message.term >= term { announcedCommit = message.commit }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }

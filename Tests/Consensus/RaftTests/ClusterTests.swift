@@ -31,6 +31,40 @@ struct ClusterTests {
         for id in 1...3 { #expect(cluster[UInt64(id)].applied == [[1], [2], [3]]) }
     }
 
+    @Test(
+        "Votes count during the next pre-votes, but not with pre-votes, twice, or after the candidacy has ended",
+        arguments: [
+            ("vote:2 timeout vote:3", true), ("timeout vote:2 timeout vote:3", true), ("timeout vote:2 vote:2", false),
+            ("timeout vote:2 prevote:3", false), ("timeout vote:2 rejection:3", false),
+            ("vote:2 heartbeat:4 timeout vote:3", false), ("vote:2 vote:3 resign timeout vote:2 vote:3 vote:4", false),
+        ])
+    func lateVotes(events: String, leads: Bool) throws {
+        let member = try TestCluster(5) { $0.preVote = true }[1]
+        let term = member.node.basicStatus.hardState.term + 1
+        func step(_ type: MessageType, from: UInt64, term: UInt64, reject: Bool = false) throws {
+            try member.node.step(Message(type: type, to: 1, from: from, term: term, reject: reject))
+            _ = try member.work()
+        }
+        member.node.campaign()
+        _ = try member.work()
+        for voter: UInt64 in [2, 3] { try step(.preVoteResponse, from: voter, term: term) }
+        try #require(member.node.basicStatus.softState.role == .candidate)
+        for event in events.split(separator: " ") {
+            let from = UInt64(event.suffix(1)) ?? 0
+            switch event.prefix(while: \.isLetter) {
+            case "vote": try step(.voteResponse, from: from, term: term)
+            case "rejection": try step(.voteResponse, from: from, term: term, reject: true)
+            case "prevote": try step(.preVoteResponse, from: from, term: term + 1)
+            case "heartbeat": try step(.heartbeat, from: from, term: term)
+            case "resign": member.node.resign()
+            default: member.node.campaign()
+            }
+            _ = try member.work()
+        }
+        let status = member.node.basicStatus
+        #expect(status.softState.role == (leads ? .leader : .preCandidate) && status.hardState.term == term)
+    }
+
     @Test("A probe saves the snapshot if the member has the entries, and only then", arguments: [true, false])
     func probe(hasEntries: Bool) throws {
         let cluster = try TestCluster(3)

@@ -30,6 +30,10 @@ final class BadDay {
         world.recorder.note(.fault, 0, 0, 0, 0, "\(conditions)")
         for machine in world.members { machine.diskSpeed.lasting = conditions.synchronization }
         if conditions.sparesLeader { progress.leader.machine.diskSpeed.lasting = 1_000 }
+        if conditions.sparesQuorum {
+            let followers = world.members.filter { $0 !== progress.leader.machine }.shuffled(using: &random)
+            for machine in followers.prefix(conditions.members / 2) { machine.diskSpeed.lasting = 1_000 }
+        }
         var later = (0..<random.below(3)).map { _ in [drawCrowd()] }
         if conditions.hasFlood { later.append(drawFlood()) }
         let leaseHolders = world.members + (random.one(in: 3) ? drawLeaseHolders() : [])

@@ -35,6 +35,8 @@ struct LastingConditions {
     let cutsLeader: Bool
     /// Whether the first leader's disk stays quick, so that only its quorum is slow.
     let sparesLeader: Bool
+    /// Whether so do just enough followers' for a quorum with it, so that its successor needs the vote of a slow member.
+    let sparesQuorum: Bool
     /// Whether large values are written as fast as the cluster takes them.
     let hasFlood: Bool
     let segmentSize: Int
@@ -57,8 +59,10 @@ struct LastingConditions {
         let electionTimeout = 10 * heartbeat
         longestDisturbance = disturbances.isEmpty ? 0 : random.pick([1, 3, 6]) * electionTimeout / 2
         sparesLog = random.one(in: 3)
-        sparesLeader = !stallsLeader && random.one(in: hasFlood ? 2 : 4)
+        let hasQuickLeader = !stallsLeader && random.one(in: hasFlood ? 2 : 4)
         cutsLeader = stallsLeader && !sparesLog && random.one(in: 2)
+        sparesQuorum = stallsLeader && random.one(in: 2)
+        sparesLeader = hasQuickLeader || sparesQuorum
     }
 
     var electionTimeout: Int64 { 10 * heartbeat }
@@ -93,7 +97,7 @@ extension LastingConditions: CustomStringConvertible {
         parts += disturbances.map { "\($0) up to \(longestDisturbance / 1_000) ms" }
         if stallsLeader { parts.append("a leader's \(sparesLog ? "db" : "disk") that stalls") }
         if cutsLeader { parts.append("and is cut from half of its followers") }
-        if sparesLeader { parts.append("a leader with a quick disk") }
+        if sparesLeader { parts.append(sparesQuorum ? "a quorum with quick disks" : "a leader with a quick disk") }
         if hasFlood { parts.append("a flood") }
         return parts.joined(separator: ", ")
     }

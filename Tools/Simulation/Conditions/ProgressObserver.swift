@@ -127,7 +127,8 @@ final class ProgressObserver {
         let bound =
             switch demand {
             case .largeWrite: bounds.largeWrite(backlog)
-            case .read: bounds.read(backlog)
+            // A member keeps no read for longer than the request timeout, and the call then reads again.
+            case .read: bounds.read(backlog) * (1 + (now - start.time) / (process.core.settings.requestTimeout * 1_000))
             case .renewal: bounds.renewal(backlog)
             default: bounds.smallWrite(backlog)
             }
