@@ -529,7 +529,10 @@ let commandsTargets = group(
         tests("CommandLineTests", ["EtcdCommandLine", "TestSupport"]),
         tests(
             "ControlTests",
-            ["EtcdClient", "EtcdInspection", "EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
+            [
+                "EtcdClient", "EtcdInspection", "EtcdCommandLine", "etcdctl", "EtcdMembership", "EtcdMessages",
+                "TestSupport",
+            ]),
         tests("ServicesTests", ["EtcdClient", "EtcdDNS", "EtcdServices", "etcdctl", "TestSupport", nioEmbedded] + nio),
         tests("GatewayTests", ["EtcdGateway"]),
         tests(

@@ -357,6 +357,21 @@ def test_a_restore_in_two_waiting_members_makes_one_cluster(member_with, directo
             process.wait()
 
 
+def test_a_member_does_not_start_on_a_copy_of_its_neighbours_volume(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS)
+    own, neighbour, _ = cluster.members
+    own.stop()
+    neighbour.stop()
+    url = f"http://{own.endpoint}"
+    variables = {"ETCD_NAME": own.name, "ETCD_DATA_DIR": str(neighbour.data_dir), "ETCD_LISTEN_CLIENT_URLS": url,
+                 "ETCD_ADVERTISE_CLIENT_URLS": url, "ETCD_LISTEN_PEER_URLS": own.peer_url,
+                 "ETCD_INITIAL_ADVERTISE_PEER_URLS": own.peer_url}
+    done = subprocess.run(
+        [settings.ETCDCTL_UNDER_TEST, f"--endpoints={url}", "member", "run"],
+        env=variables, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1 and f"has the data of {neighbour.name}, not of {own.name}" in done.stderr
+
+
 @pytest.mark.parametrize("applied", ["no file content", "nothing", "entries"])
 def test_a_database_without_a_log_counts_once_it_has_applied_something(member_with, directory, applied):
     """A first start makes `db` before the log, and may be killed in between."""

@@ -37,7 +37,7 @@ extension MemberConfiguration {
             Show the help information about etcd.
 
           etcd --config-file
-            Path to the server configuration file. Other flags and environment variables are then ignored.
+            Path to the server configuration file. Other flags and environment variables but --max-cluster-version are then ignored.
 
           etcd gateway start [flags]
             Run a TCP proxy that forwards connections to the members of a cluster.

@@ -55,11 +55,7 @@ package struct RestoredLog {
 
     /// The member and cluster that the log belongs to. That member may be running.
     package static func ids(_ paths: MemberPaths, on disk: any Disk) throws -> (member: UInt64, cluster: UInt64) {
-        var snapshots = SnapshotDirectory(disk: disk, path: paths.snapshots)
-        snapshots.setsDamageAside = false
-        let start = try LogStart(log: paths.wal, snapshots: snapshots)
-        return try ids(
-            in: WriteAheadLog.read(disk: disk, directory: paths.wal, at: start.place) { _ in false }.metadata)
+        try ids(in: WriteAheadLog.metadata(disk: disk, directory: paths.wal))
     }
 
     /// A member applies only what is on its own disk, and the only voter commits nothing else.

@@ -178,6 +178,15 @@ extension WriteAheadLog {
         return try validSnapshotEntries(disk: disk, directory: path, among: names)
     }
 
+    /// What each segment begins with; empty if the newest has no such record. The rest of the log is not read.
+    package static func metadata(disk: any Disk, directory path: String) throws(WALError) -> [UInt8] {
+        let directory = LogDirectory(disk: disk, path: path)
+        guard let newest = try directory.segments().last else { throw .noSegment(directory: path, index: 0) }
+        let reader = try directory.reader([newest])
+        while let record = try reader.next() { if record.type == .metadata { return [UInt8](record.data) } }
+        return []
+    }
+
     private static func validSnapshotEntries(
         disk: any Disk, directory path: String, among names: [SegmentName]
     ) throws(WALError) -> [WALSnapshot] {

@@ -1,3 +1,5 @@
+import EtcdMembership
+
 /// Decides whether a member without data begins a new cluster. Silence proves nothing: every member must say that it is empty.
 ///
 /// The first member begins alone, and the others join it as learners. So there is one founding, and nobody votes on a guess.
@@ -43,5 +45,16 @@ struct Founding {
     /// clients of these endpoints would see two stores.
     static func rival(of lone: (member: UInt64, cluster: UInt64), among states: [MemberState?]) -> Int? {
         states.firstIndex { $0.map { $0.id == lone.member || ![0, lone.cluster].contains($0.clusterID) } ?? false }
+    }
+
+    /// The member `id`, if the name and peer URLs in `wish` are not its own but another's. Its data was then copied or mixed up, and
+    /// two processes with one ID would vote twice.
+    static func otherOwner(ofLogOf id: UInt64, among members: [EtcdMembership.Member], at wish: Replacement.Wish)
+        -> EtcdMembership.Member?
+    {
+        guard members.contains(where: { $0.name == wish.name && $0.peerURLs.sorted() == wish.peerURLs }) else {
+            return nil
+        }
+        return members.first { $0.id == id && !["", wish.name].contains($0.name) }
     }
 }

@@ -33,7 +33,8 @@ enum MemberRun {
         $0.isAddition = true
         $0.details = """
             Runs the etcd beside this program, with its settings from ETCD_ variables. A member that has data starts at once,
-            unless it is a cluster by itself and --endpoints show another cluster ID, or its own member ID.
+            unless the data is another member's, or it is a cluster by itself and --endpoints show another cluster ID, or its
+            own member ID.
             One without waits for a quorum at --endpoints, removes the member of its name if that is shown to be down, and
             joins as a learner; set ETCD_AUTOPILOT and ETCD_AUTOPILOT_PROMOTE to have it promoted. A new cluster begins only
             with --bootstrap-expect, and only when every endpoint is this command, waiting without data.
@@ -65,15 +66,15 @@ enum MemberRun {
             get throws { try Self.names(in: paths.wal).contains { $0.hasSuffix(".wal") } }
         }
 
-        /// The member's IDs, if its database lists no other. Files that cannot be read are left to the server, which repairs.
-        var lone: (member: UInt64, cluster: UInt64)? {
+        /// The member's IDs, and whom its database lists. Files that cannot be read are left to the server, which repairs.
+        var stored: (ids: (member: UInt64, cluster: UInt64), members: [EtcdMembership.Member])? {
             let (disk, options) = (POSIXDisk(), BackendOptions(checksums: nil, readOnly: true))
             guard let backend = try? Backend(disk: disk, path: paths.database, options: options) else { return nil }
             defer { backend.close() }
-            guard let listed = try? backend.all(.members), listed.count == 1,
-                let ids = try? RestoredLog.ids(paths, on: disk)
+            guard let listed = try? backend.all(.members), let ids = try? RestoredLog.ids(paths, on: disk),
+                case let members = listed.compactMap({ MemberJSON.member($0.value) }), members.count == listed.count
             else { return nil }
-            return listed[0].key.elementsEqual(Identity.text(ids.member).utf8) ? ids : nil
+            return (ids, members)
         }
 
         /// As for the server, one that has applied nothing does not count: a first start makes it before the log.
@@ -115,13 +116,22 @@ enum MemberRun {
         }
     }
 
-    /// Returns the variables that a member with a log starts with, once that makes no second cluster.
+    /// Returns the variables that a member with a log starts with, once that makes no second cluster or member.
     private static func keepPlace(_ settings: Settings, _ invocation: Invocation) async throws -> [(String, String)] {
-        if let lone = settings.lone {
+        let variables = [("ETCD_INITIAL_CLUSTER_STATE", "existing")]
+        guard let (ids, members) = settings.stored else { return variables }
+        if let owner = Founding.otherOwner(ofLogOf: ids.member, among: members, at: settings.wish) {
+            throw CommandFailure(
+                .error,
+                TerminalText.oneLine(
+                    "\(settings.paths.data) has the data of \(owner.name), not of \(settings.wish.name)"),
+                hint: "Put each volume back in its place. If this one is a copy, empty it; its member then joins anew.")
+        }
+        if members.map(\.id) == [ids.member] {
             let connection = try await Connection(invocation)
             let (surveyor, urls) = (try Surveyor(connection), connection.configuration.endpoints.map(\.description))
             let states = await surveyor.each(urls) { await surveyor.calls.status($0).value }
-            if let rival = Founding.rival(of: lone, among: states) {
+            if let rival = Founding.rival(of: ids, among: states) {
                 throw CommandFailure(
                     .error, "\(settings.paths.data) is a cluster by itself, and another one serves at \(urls[rival])",
                     hint:
@@ -129,7 +139,7 @@ enum MemberRun {
                 )
             }
         }
-        return [("ETCD_INITIAL_CLUSTER_STATE", "existing")]
+        return variables
     }
 
     /// Returns the variables that a member without a log starts with, however long that takes.

@@ -44,7 +44,7 @@ extension HTTPCall: Identifiable {
 /// Identifies callers and checks their permissions, for the services and for the guard before them. Any thread may use
 /// it.
 ///
-/// While auth is disabled, a check costs one relaxed load.
+/// While auth is disabled, a check costs one atomic load.
 final class Authority: Sendable {
     /// How the member resolves a token to its user.
     enum Provider: Sendable {
