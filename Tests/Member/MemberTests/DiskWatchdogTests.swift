@@ -77,6 +77,22 @@ import Testing
         #expect(watchdog.ticks == roundTrip + 10)
     }
 
+    /// Each order follows a vote for the member 2 in term 1 that is on disk. Entries alone come without a term.
+    @Test(
+        arguments: [(0, 0, false), (1, 2, false), (2, 0, false), (2, 2, true), (2, 3, true)] as [(UInt64, UInt64, Bool)]
+    )
+    func onlyANewVoteCountsAsOneUntilItIsWritten(term: UInt64, vote: UInt64, isVote: Bool) {
+        var watchdog = DiskWatchdog(electionTicks: 10)
+        for (term, vote, isVote) in [(1, 2, true), (term, vote, isVote)] {
+            var order = append(1)
+            (order.term, order.vote) = (term, vote)
+            watchdog.ordered(order, now: 0)
+            #expect(watchdog.isWritingVote == isVote)
+            watchdog.written([order], now: 0)
+            #expect(!watchdog.isWritingVote)
+        }
+    }
+
     @Test func aPauseIsNoStall() {
         var watchdog = DiskWatchdog(electionTicks: 10)
         watchdog.ordered(append(1), now: 0)
