@@ -271,10 +271,11 @@ package final class MemberCore {
         if message.type == .append, let refusal = refusal(ofAppend: message) { return output.refusal = refusal }
         if message.type == .append, message.term >= term { announcedCommit = message.commit }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
-        let committedBefore = committedIndex
+        let (committedBefore, wasLeader) = (committedIndex, isLeader)
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
         if message.from != settings.memberID, confState.voters.contains(message.from) {
+            if isLeader, !wasLeader { peerWrites.elected(by: message.from, tick: watchdog.ticks) }
             peerWrites.heard(message, wasAwaited: committedIndex > committedBefore, tick: watchdog.ticks)
         }
     }
@@ -520,8 +521,7 @@ package final class MemberCore {
         hasNewLeader = true
         unfit.formIntersection([settings.memberID])
         if isLeader, isTransferTerm { watchdog.tookOver() }
-        peerWrites = PeerWrites(start: watchdog.ticks)
-        if isLeader { electedAt = now }
+        if isLeader { electedAt = now } else { peerWrites = PeerWrites(start: watchdog.ticks) }
         membershipChanges.noteLeaderLost()
         reads.askAgain()
         guard !keepsReads else { return }

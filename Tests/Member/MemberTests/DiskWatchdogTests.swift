@@ -93,6 +93,17 @@ import Testing
         }
     }
 
+    /// A follower of etcd is silent while it writes the new leader's first entry.
+    @Test(arguments: [(0, 1), (3, 13), (30, 50)])
+    func aNewLeaderWaitsForItsQuorumByHowLongTheVotesTook(electionTicks: Int, excusedTicks: Int) {
+        var (watchdog, peers) = (DiskWatchdog(electionTicks: 10), PeerWrites())
+        for _ in 0..<electionTicks { _ = watchdog.tick(committed: 0) }
+        peers.elected(by: 2, tick: watchdog.ticks)
+        _ = watchdog.tick(committed: 0)
+        repeat { _ = watchdog.tick(committed: 0) } while watchdog.isInSlowWrite(peers, voters: 3)
+        #expect(watchdog.ticks - electionTicks - 1 == excusedTicks)
+    }
+
     @Test func aPauseIsNoStall() {
         var watchdog = DiskWatchdog(electionTicks: 10)
         watchdog.ordered(append(1), now: 0)

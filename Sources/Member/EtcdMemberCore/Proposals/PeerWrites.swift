@@ -18,10 +18,17 @@ struct PeerWrites {
     private(set) var lastWrite = 0
     private var isNew = false
     private var newsAt = Int.min
-    /// The tick at which the leader last changed.
+    /// The tick at which the leader or the term last changed.
     private let start: Int
 
     init(start: Int = 0) { self.start = start }
+
+    /// The vote of `voter` has made this member the leader. Its first append will take that voter about as long as the election has.
+    mutating func elected(by voter: UInt64, tick: Int) {
+        let election = tick - start
+        self = PeerWrites(start: tick)
+        (peers, awaited, lastWrite) = ([Peer(id: voter, heardAt: tick)], voter, election)
+    }
 
     /// Raft does not use this field of a heartbeat response, here or in etcd.
     static func markAsWriting(_ heartbeatResponse: inout Message) { heartbeatResponse.rejectHint = 1 }
