@@ -357,19 +357,27 @@ def test_a_restore_in_two_waiting_members_makes_one_cluster(member_with, directo
             process.wait()
 
 
-def test_a_member_does_not_start_on_a_copy_of_its_neighbours_volume(cluster_with):
+@pytest.mark.parametrize("is_original_running", [True, False])
+def test_a_volume_from_another_member_starts_only_if_that_is_not_serving(cluster_with, directory, is_original_running):
     cluster = cluster_with(OURS, OURS, OURS)
-    own, neighbour, _ = cluster.members
-    own.stop()
-    neighbour.stop()
-    url = f"http://{own.endpoint}"
-    variables = {"ETCD_NAME": own.name, "ETCD_DATA_DIR": str(neighbour.data_dir), "ETCD_LISTEN_CLIENT_URLS": url,
-                 "ETCD_ADVERTISE_CLIENT_URLS": url, "ETCD_LISTEN_PEER_URLS": own.peer_url,
-                 "ETCD_INITIAL_ADVERTISE_PEER_URLS": own.peer_url}
-    done = subprocess.run(
-        [settings.ETCDCTL_UNDER_TEST, f"--endpoints={url}", "member", "run"],
-        env=variables, capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == 1 and f"has the data of {neighbour.name}, not of {own.name}" in done.stderr
+    original = cluster.members[0]
+    original.stop()
+    shutil.copytree(original.data_dir, directory / "copy")
+    if is_original_running:
+        original.start()
+    client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+    variables = {"ETCD_NAME": "new", "ETCD_DATA_DIR": str(directory / "copy"), "ETCD_LISTEN_CLIENT_URLS": client,
+                 "ETCD_ADVERTISE_CLIENT_URLS": client, "ETCD_LISTEN_PEER_URLS": peer, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
+    endpoints = ",".join(f"http://{member.endpoint}" for member in cluster.members)
+    log = directory / "copy.log"
+    with log.open("w") as output, subprocess.Popen(
+            [settings.ETCDCTL_UNDER_TEST, f"--endpoints={endpoints}", "member", "run"], env=variables, stderr=output) as process:
+        try:
+            wait_until(lambda: process.poll() is not None or "restarting local member" in log.read_text(), "a start or a refusal")
+            assert process.poll() == (1 if is_original_running else None), log.read_text()
+        finally:
+            process.kill()
+    assert (f"another one serves at http://{original.endpoint}" in log.read_text()) == is_original_running
 
 
 @pytest.mark.parametrize("applied", ["no file content", "nothing", "entries"])

@@ -46,17 +46,18 @@ import Testing
 
     /// The log is that of the member 1, and the place is that of "a" at the URL "x". Members are `id:name:URL`.
     @Test(arguments: [
-        ("its own", "1:a:x 2:b:y", false), ("a neighbour's", "1:b:y 2:a:x", true), ("renamed", "1:c:x 2:b:y", false),
-        ("moved", "1:c:z 2:b:y", false), ("joining, with its predecessor", "2:a:x 3:b:y", false),
-        ("not started yet", "1::x 2:a:x", false), ("restored by etcd 3.4", "1:a:x 2:a:x", false),
+        ("its own", "1:a:x 2:b:y", false), ("a neighbour's", "1:b:y 2:a:x", true),
+        ("in a new pod", "1:c:z 2:b:y", true),
+        ("joining, with its predecessor", "2:a:x 3:b:y", false), ("not started yet", "1::x 2:b:y", false),
+        ("restored", "1:a:x", true),
     ])
-    func aMemberDoesNotRunOnAnothersData(what: String, listed: String, isRefused: Bool) {
+    func onlyDataThatMayBeACopyWaitsForALookAtTheOthers(what: String, listed: String, looks: Bool) {
         let members = listed.split(separator: " ").map {
             let parts = $0.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
             return EtcdMembership.Member(id: UInt64(parts[0])!, name: parts[1], peerURLs: [parts[2]])
         }
         let wish = Replacement.Wish(name: "a", peerURLs: ["x"], staysLearner: true, isRemoved: true)
-        #expect(Founding.otherOwner(ofLogOf: 1, among: members, at: wish)?.id == (isRefused ? 1 : nil))
+        #expect(Founding.mayHaveRival(1, among: members, at: wish) == looks)
     }
 
     @Test func aMemberAtTwoAddressesSpeaksForNeither() {

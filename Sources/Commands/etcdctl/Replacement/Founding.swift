@@ -41,20 +41,15 @@ struct Founding {
         return lastTokens == before && before.first == token ? .found : .wait
     }
 
-    /// The place of an endpoint that a member which is a whole cluster by itself, as after a restore, must not start beside:
-    /// clients of these endpoints would see two stores.
-    static func rival(of lone: (member: UInt64, cluster: UInt64), among states: [MemberState?]) -> Int? {
-        states.firstIndex { $0.map { $0.id == lone.member || ![0, lone.cluster].contains($0.clusterID) } ?? false }
+    /// The place of an endpoint that the member `own` must not start beside: clients would see two stores, or one ID would vote twice.
+    static func rival(of own: (member: UInt64, cluster: UInt64), among states: [MemberState?]) -> Int? {
+        states.firstIndex { $0.map { $0.id == own.member || ![0, own.cluster].contains($0.clusterID) } ?? false }
     }
 
-    /// The member `id`, if the name and peer URLs in `wish` are not its own but another's. Its data was then copied or mixed up, and
-    /// two processes with one ID would vote twice.
-    static func otherOwner(ofLogOf id: UInt64, among members: [EtcdMembership.Member], at wish: Replacement.Wish)
-        -> EtcdMembership.Member?
-    {
-        guard members.contains(where: { $0.name == wish.name && $0.peerURLs.sorted() == wish.peerURLs }) else {
-            return nil
-        }
-        return members.first { $0.id == id && !["", wish.name].contains($0.name) }
+    /// Whether the data of the member `id` may be a second copy: it is a whole cluster, as after a restore, or has come from another
+    /// place. Only then is the start worth delaying for a look at the others.
+    static func mayHaveRival(_ id: UInt64, among members: [EtcdMembership.Member], at wish: Replacement.Wish) -> Bool {
+        guard let own = members.first(where: { $0.id == id }) else { return false }
+        return members.count == 1 || own.peerURLs.sorted() != wish.peerURLs || !["", wish.name].contains(own.name)
     }
 }

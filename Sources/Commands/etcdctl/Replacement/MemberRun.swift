@@ -33,8 +33,8 @@ enum MemberRun {
         $0.isAddition = true
         $0.details = """
             Runs the etcd beside this program, with its settings from ETCD_ variables. A member that has data starts at once,
-            unless the data is another member's, or it is a cluster by itself and --endpoints show another cluster ID, or its
-            own member ID.
+            unless it is a cluster by itself or the data of another name or peer URL, and --endpoints show another cluster ID,
+            or its own member ID.
             One without waits for a quorum at --endpoints, removes the member of its name if that is shown to be down, and
             joins as a learner; set ETCD_AUTOPILOT and ETCD_AUTOPILOT_PROMOTE to have it promoted. A new cluster begins only
             with --bootstrap-expect, and only when every endpoint is this command, waiting without data.
@@ -118,28 +118,20 @@ enum MemberRun {
 
     /// Returns the variables that a member with a log starts with, once that makes no second cluster or member.
     private static func keepPlace(_ settings: Settings, _ invocation: Invocation) async throws -> [(String, String)] {
-        let variables = [("ETCD_INITIAL_CLUSTER_STATE", "existing")]
-        guard let (ids, members) = settings.stored else { return variables }
-        if let owner = Founding.otherOwner(ofLogOf: ids.member, among: members, at: settings.wish) {
-            throw CommandFailure(
-                .error,
-                TerminalText.oneLine(
-                    "\(settings.paths.data) has the data of \(owner.name), not of \(settings.wish.name)"),
-                hint: "Put each volume back in its place. If this one is a copy, empty it; its member then joins anew.")
-        }
-        if members.map(\.id) == [ids.member] {
+        if let (ids, members) = settings.stored, Founding.mayHaveRival(ids.member, among: members, at: settings.wish) {
             let connection = try await Connection(invocation)
             let (surveyor, urls) = (try Surveyor(connection), connection.configuration.endpoints.map(\.description))
             let states = await surveyor.each(urls) { await surveyor.calls.status($0).value }
             if let rival = Founding.rival(of: ids, among: states) {
+                let what = members.count == 1 ? "a cluster by itself" : "another member's"
                 throw CommandFailure(
-                    .error, "\(settings.paths.data) is a cluster by itself, and another one serves at \(urls[rival])",
+                    .error, "\(settings.paths.data) is \(what), and another one serves at \(urls[rival])",
                     hint:
-                        "Restore in one member only. Move the data that you do not want aside; its member then joins the other."
+                        "Restore in one member only, and copy no volumes. Move the data that you do not want aside; its member then joins the other."
                 )
             }
         }
-        return variables
+        return [("ETCD_INITIAL_CLUSTER_STATE", "existing")]
     }
 
     /// Returns the variables that a member without a log starts with, however long that takes.
