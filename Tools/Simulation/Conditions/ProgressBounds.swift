@@ -34,6 +34,10 @@ struct ProgressBounds {
     /// travels to the leader and to the followers, and word of it travels the same ways back.
     private var loneWrite: Int64 { 3 * sync + 2 * roundTrip + Self.turns }
 
+    /// Commits do not wait for a member outside the quick quorum. Once it has Raft's 512 appends in flight, as in etcd, the next wait
+    /// for it to finish the sync that is under way and make another.
+    private var trailing: Int64 { conditions.sparesQuorum ? 2 * sync + roundTrip : 0 }
+
     /// Entries queue on the way to the leader, on that to the followers, and there again ahead of the word that they are committed.
     private func queueing(_ bytes: Int) -> Int64 { 3 * conditions.transfer(bytes) }
 
@@ -49,7 +53,7 @@ struct ProgressBounds {
     }
 
     func smallWrite(_ backlog: Backlog) -> Int64 {
-        loneWrite + wait(behind: backlog.small) + wait(beside: backlog.large)
+        loneWrite + trailing + wait(behind: backlog.small) + wait(beside: backlog.large)
     }
 
     /// Values of a flood go four at a time at least, or as many as a usual disk writes in the quickest sync. A peer's sync is
@@ -62,7 +66,7 @@ struct ProgressBounds {
     /// A read waits for a round that is under way and then for its own: to the leader, from there to a quorum, and back. Then its
     /// member must have the entries that were committed, for which it finishes the sync that is under way and makes another.
     func read(_ backlog: Backlog) -> Int64 {
-        4 * roundTrip + 2 * sync + Self.turns + queueing(backlog.small) + wait(beside: backlog.large)
+        4 * roundTrip + 2 * sync + trailing + Self.turns + queueing(backlog.small) + wait(beside: backlog.large)
     }
 
     /// A renewal is a read at the leader, and may wait an eighth of that for others to share its batch.

@@ -127,8 +127,7 @@ final class ProgressObserver {
         let bound =
             switch demand {
             case .largeWrite: bounds.largeWrite(backlog)
-            // A member keeps no read for longer than the request timeout, and the call then reads again.
-            case .read: bounds.read(backlog) * (1 + (now - start.time) / (process.core.settings.requestTimeout * 1_000))
+            case .read: bounds.read(backlog)
             case .renewal: bounds.renewal(backlog)
             default: bounds.smallWrite(backlog)
             }
