@@ -80,7 +80,7 @@ struct DiskWatchdog {
         guard peer.isQuorumHeard(of: voters, since: ticks - longest) else { return false }
         if silence > 1 && silence <= longest { return true }
         // Nothing waits for that peer if a quorum has been heard without it.
-        return peerTicks > 0 && peerTicks <= min(longest, Self.outpacedFactor * peer.lastWrite)
+        return peerTicks > 0 && peerTicks <= min(longest, peer.plausibleWrite)
             && !peer.isQuorumHeard(of: voters, since: ticks - 1)
     }
 

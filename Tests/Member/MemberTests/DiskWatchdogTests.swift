@@ -94,7 +94,7 @@ import Testing
     }
 
     /// A follower of etcd is silent while it writes the new leader's first entry.
-    @Test(arguments: [(0, 1), (3, 13), (30, 50)])
+    @Test(arguments: [(0, 1), (3, 4), (30, 31), (90, 50)])
     func aNewLeaderWaitsForItsQuorumByHowLongTheVotesTook(electionTicks: Int, excusedTicks: Int) {
         var (watchdog, peers) = (DiskWatchdog(electionTicks: 10), PeerWrites())
         for _ in 0..<electionTicks { _ = watchdog.tick(committed: 0) }

@@ -15,8 +15,10 @@ struct PeerWrites {
     private var peers: [Peer] = []
     private var awaited: UInt64?
     /// The ticks that its last write took, and whether that is news.
-    private(set) var lastWrite = 0
+    private var lastWrite = 0
     private var isNew = false
+    /// The ticks for which the silence of that peer may be its next write.
+    private(set) var plausibleWrite = 0
     private var newsAt = Int.min
     /// The tick at which the leader or the term last changed.
     private let start: Int
@@ -27,7 +29,7 @@ struct PeerWrites {
     mutating func elected(by voter: UInt64, tick: Int) {
         let election = tick - start
         self = PeerWrites(start: tick)
-        (peers, awaited, lastWrite) = ([Peer(id: voter, heardAt: tick)], voter, election)
+        (peers, awaited, plausibleWrite) = ([Peer(id: voter, heardAt: tick)], voter, election)
     }
 
     /// Raft does not use this field of a heartbeat response, here or in etcd.
@@ -50,7 +52,7 @@ struct PeerWrites {
         guard wasAwaited else { return }
         awaited = message.from
         guard let gap = peers[place].gap.take() else { return }
-        lastWrite = gap
+        (lastWrite, plausibleWrite) = (gap, DiskWatchdog.outpacedFactor * gap)
         // One hiccup of several peers must not look like one slow write after another.
         if tick - gap > newsAt { (isNew, newsAt) = (true, tick) }
     }
