@@ -137,6 +137,17 @@ private struct ModelCluster {
         #expect(lines.first == "remove(4)" && lines.last == "has taken its place as a learner")
     }
 
+    /// The learner of an earlier start may have acknowledged entries, with or without a name.
+    @Test(arguments: ["", "d"], [false, true]) func anEmptyMemberNeverTakesAnIDThatMayHaveRun(
+        name: String, seemsUp: Bool
+    ) {
+        let wish = Replacement.Wish(name: "d", peerURLs: ["http://d:2380"], staysLearner: true, isEmptyItself: true)
+        let lines = transcript(of: 4, down: seemsUp ? [] : [4], wish) {
+            ($0.members[3].listed.isLearner, $0.members[3].listed.name, $0.members[3].hasCaughtUp) = (true, name, false)
+        }
+        #expect(seemsUp ? lines.count == 1 && lines[0].contains("still runs") : lines.first == "remove(4)", "\(lines)")
+    }
+
     @Test func refusalsComeBeforeAnyChange() {
         let refusals: [([String], String)] = [
             (transcript(down: []), "serves and votes"),

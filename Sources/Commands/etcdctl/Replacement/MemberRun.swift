@@ -56,7 +56,8 @@ enum MemberRun {
                 throw CommandFailure(.badArguments, "ETCD_NAME cannot contain , = or control characters")
             }
             let peerURLs = Set(try Self.urls("ETCD_INITIAL_ADVERTISE_PEER_URLS").map(\.text)).sorted()
-            wish = Replacement.Wish(name: name, peerURLs: peerURLs, staysLearner: true, isRemoved: true)
+            wish = Replacement.Wish(
+                name: name, peerURLs: peerURLs, staysLearner: true, isRemoved: true, isEmptyItself: true)
             listenURLs = try Self.urls("ETCD_LISTEN_CLIENT_URLS").filter { $0.scheme == .http || $0.scheme == .https }
             paths = MemberPaths(
                 data: try Self.required("ETCD_DATA_DIR"), wal: ProcessEnvironment.value("ETCD_WAL_DIR") ?? "")

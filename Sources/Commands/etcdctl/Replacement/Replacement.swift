@@ -15,6 +15,8 @@ struct Replacement {
         var isRemoved = false
         /// The user's word that the member of this ID is stopped. A name would come to mean the new member.
         var stopped: UInt64?
+        /// Whether the new member itself asks, and has no data.
+        var isEmptyItself = false
 
         /// The arguments of `etcdctl` that ask for it.
         var words: [String] {
@@ -116,7 +118,11 @@ struct Replacement {
 
     /// Whether a learner is the new member, and not one that has run and died.
     private func isOnItsWay(_ learner: MemberView) -> Bool {
-        hasAskedForLearner || learner.listed.name.isEmpty || !isDown(learner)
+        if hasAskedForLearner { return true }
+        // A learner acknowledges entries before it has a name, and would crash without them. So an empty member takes over another
+        // run's only where it could never be shown to be down.
+        if wish.isEmptyItself { return learner.listed.name.isEmpty && learner.isConnected == nil }
+        return learner.listed.name.isEmpty || !isDown(learner)
     }
 
     /// That this machine cannot reach a member shows nothing: the leader must miss it too, or the user must have looked.
