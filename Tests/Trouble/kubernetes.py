@@ -192,6 +192,8 @@ def run(options: argparse.Namespace, directory: Path) -> list[str]:
         server.close()
         for member in cluster.members:
             member.ask("KV.Compact", revision=member.put("end").header.revision, physical=True, timeout=LIMIT)
+        # At a compaction's own revision, the response depends on whether the member has kept that compaction's hash.
+        cluster.members[0].put("end")
         cluster.assert_equal_hashes()
         found = {f"{member.name} as it runs": contents.served(member.endpoint) for member in cluster.members}
         cluster.each(lambda member: member.stop(LIMIT))
