@@ -1,5 +1,6 @@
 """What one connection of a client may do and must answer: streams, pings, probes; on both servers alike."""
 
+import collections
 import socket
 import ssl
 import struct
@@ -254,3 +255,46 @@ def test_a_cancelled_response_leaves_little_ahead_of_the_next(member_with, conne
         ahead += len(frame.payload)
     client.close()
     assert ahead < 2 << 20
+
+
+# Requests for the key "big": a read, and a write that reads it.
+BIG = b"\x0a\x03big"
+READS_OF_BIG = {"Range": BIG, "Txn": b"\x12\x05\x12\x03\x0a\x01p\x12\x07\x0a\x05" + BIG}
+
+
+@KINDS
+@pytest.mark.parametrize("method, size, paused", [("Range", 1_000_000, 600), ("Range", 200_000, 2_500), ("Txn", 1_000_000, 300)])
+def test_paused_streams_hold_up_no_other(member_with, connect, binary, method, size, paused):
+    """As behind a proxy, some of whose clients have stopped reading. They hold more than one connection is granted."""
+    member = member_with(binary).start()
+    client = Client(member.endpoint)
+    client.call("KV.Put", key=b"big", value=bytes(size))
+    client.close()
+    connection, request = connect(member), READS_OF_BIG[method]
+    connection.send(WINDOW_UPDATE, payload=struct.pack(">I", 2**31 - 70_000))
+    received: collections.Counter[int] = collections.Counter()
+
+    def ask(stream: int) -> None:
+        connection.open(f"/etcdserverpb.KV/{method}", stream)
+        connection.send(DATA, END_STREAM, stream, b"\0" + struct.pack(">I", len(request)) + request)
+
+    def read_until(stream: int, count: int) -> None:
+        while received[stream] < count:
+            frame = connection.next(DATA, RESET, GOAWAY)
+            assert frame is not None and frame.kind == DATA, frame
+            received[frame.stream] += len(frame.payload)
+
+    def resume(streams: list[int]) -> None:
+        for stream in streams:
+            connection.send(WINDOW_UPDATE, 0, stream, struct.pack(">I", 2 * size))
+        for stream in streams:
+            read_until(stream, size)
+
+    *streams, last = range(1, 2 * paused + 2, 2)
+    for stream in streams:
+        ask(stream)
+    for stream in streams:
+        read_until(stream, 1)
+    ask(last)
+    resume([last])
+    resume(streams)

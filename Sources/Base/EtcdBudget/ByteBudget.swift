@@ -13,7 +13,8 @@ import EtcdInvariants
 /// beyond the limit if need be.
 ///
 /// A crowd of slow connections would make all others wait. So what each holds within its share can be *parked*: it then counts
-/// against a second, larger limit.
+/// against a second, larger limit. Behind a proxy that crowd shares one connection, so what its *paused* streams hold is parked
+/// whole, and is not held against its other streams.
 ///
 /// Users take turns, and so do the connections of a user. The modest claims of one connection and user are granted in order,
 /// and so are the others.
@@ -51,6 +52,14 @@ package struct ByteBudget: Sendable {
         }
     }
 
+    private struct Parked {
+        var paused = 0
+        /// Of the connection's other bytes.
+        var slow = 0
+
+        var bytes: Int { paused + slow }
+    }
+
     /// How many shares the budget has.
     private static let shares = 128
 
@@ -60,7 +69,7 @@ package struct ByteBudget: Sendable {
     package private(set) var used = 0
     private let parkingLimit: Int
     package private(set) var parkedBytes = 0
-    private var parked: [UInt64: Int] = [:]
+    private var parked: [UInt64: Parked] = [:]
     /// How many claims wait.
     package private(set) var waiting = 0
     private var held: [UInt64: Int] = [:]
@@ -83,14 +92,18 @@ package struct ByteBudget: Sendable {
     package var ceiling: Int { limit + min(limit / 4, .max - limit) }
 
     /// Whether `connection` holds no more than the largest share, that of a budget which is half full.
-    package func isWithinShare(_ connection: UInt64) -> Bool { held(by: connection) <= limit / Self.shares }
+    package func isWithinShare(_ connection: UInt64) -> Bool { unpaused(of: connection) <= limit / Self.shares }
 
     package func held(by connection: UInt64) -> Int { held[connection] ?? 0 }
+
+    package func paused(of connection: UInt64) -> Int { parked[connection]?.paused ?? 0 }
+
+    private func unpaused(of connection: UInt64) -> Int { held(by: connection) - paused(of: connection) }
 
     /// Whether a claim of `connection` would be granted now. If so, nobody who waits could have it instead.
     package func hasRoom(for connection: UInt64, bytes: Int = .max) -> Bool {
         if used < (isModest(bytes) ? limit / 4 * 3 : limit / 2) { return true }
-        if used < limit, held(by: connection) <= (limit - used) / (Self.shares / 2) { return true }
+        if used < limit, unpaused(of: connection) <= (limit - used) / (Self.shares / 2) { return true }
         return isModest(bytes) && hasReserve && isModest(held(by: connection) + bytes)
     }
 
@@ -158,28 +171,34 @@ package struct ByteBudget: Sendable {
     package mutating func release(_ bytes: Int, of connection: UInt64) -> [Ticket] {
         invariant(bytes >= 0 && bytes <= held(by: connection), "a connection gives back no more than it holds")
         change(-bytes, for: connection)
-        if parkedBytes > 0, parked[connection] ?? 0 > held(by: connection) {
-            setParked(held(by: connection), for: connection)
+        if parkedBytes > 0, let before = parked[connection] { setParked(before, for: connection) }
+        return grantWaiting()
+    }
+
+    /// `connection` is slow to give its bytes back, and `paused` of them are those of paused streams. The others are parked only to keep
+    /// the last sixteenth of the budget free, so that memory grows no more than it must. Returns the claims that are granted now.
+    ///
+    /// Bytes stay parked until they are given back: the budget may have no room for all streams that resume together.
+    package mutating func park(_ connection: UInt64, paused: Int = 0) -> [Ticket] {
+        var next = parked[connection] ?? Parked()
+        next.paused = max(next.paused, min(paused, next.paused + parkingLimit - parkedBytes))
+        setParked(next, for: connection)
+        next.slow = min(unpaused(of: connection), limit / Self.shares)
+        if used > limit - limit / 16, parkedBytes - (parked[connection]?.slow ?? 0) + next.slow <= parkingLimit {
+            setParked(next, for: connection)
         }
         return grantWaiting()
     }
 
-    /// `connection` is slow to give its bytes back. They are parked only to keep the last sixteenth of the budget free, so that
-    /// memory grows no more than it must. Returns the claims that are granted now.
-    package mutating func park(_ connection: UInt64) -> [Ticket] {
-        let bytes = min(held(by: connection), limit / Self.shares)
-        guard used > limit - limit / 16, parkedBytes - (parked[connection] ?? 0) + bytes <= parkingLimit else {
-            return []
-        }
-        setParked(bytes, for: connection)
-        return grantWaiting()
-    }
-
-    private mutating func setParked(_ bytes: Int, for connection: UInt64) {
-        let more = bytes - (parked[connection] ?? 0)
-        parked[connection] = bytes > 0 ? bytes : nil
+    /// Parks as much of `wanted` as the connection holds.
+    private mutating func setParked(_ wanted: Parked, for connection: UInt64) {
+        let paused = min(wanted.paused, held(by: connection))
+        let next = Parked(paused: paused, slow: min(wanted.slow, held(by: connection) - paused))
+        let more = next.bytes - (parked[connection]?.bytes ?? 0)
+        parked[connection] = next.bytes > 0 ? next : nil
         parkedBytes += more
         used -= more
+        invariant(parkedBytes <= parkingLimit, "no more is parked than its limit")
     }
 
     private mutating func grantWaiting() -> [Ticket] {

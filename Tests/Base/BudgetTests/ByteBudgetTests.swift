@@ -110,6 +110,26 @@ import Testing
         #expect(budget.park(1) == [fresh])
     }
 
+    /// One connection takes all that it can get, and its streams pause, again and again.
+    @Test(arguments: [0, 300, 640, 5_000])
+    func pausedStreamsHoldUpTheirConnectionOnlyWhenParkingIsFull(parkingLimit: Int) {
+        var budget = ByteBudget(limit: Self.limit, parkingLimit: parkingLimit)
+        while budget.take(10, for: 1) { _ = budget.park(1, paused: budget.held(by: 1)) }
+        #expect(budget.parkedBytes == parkingLimit && budget.used == Self.limit / 2)
+        #expect(budget.hasRoom(for: 2))
+    }
+
+    @Test func streamsThatResumeStayParkedUntilTheyAreRead() {
+        var budget = ByteBudget(limit: Self.limit, parkingLimit: 10 * Self.limit)
+        budget.add(3 * Self.limit, for: 1)
+        let waiting = budget.enqueue(10, for: 1, user: 0)
+        #expect(budget.park(1, paused: 3 * Self.limit) == [waiting])
+        _ = budget.park(1, paused: 0)
+        #expect(budget.used == 10 && budget.isWithinShare(1))
+        _ = budget.release(3 * Self.limit + 10, of: 1)
+        #expect(budget.used == 0 && budget.parkedBytes == 0)
+    }
+
     @Test func onlyAClaimThatWaitsCanBeCancelled() {
         var budget = ByteBudget(limit: Self.limit)
         budget.add(Self.limit, for: 1)

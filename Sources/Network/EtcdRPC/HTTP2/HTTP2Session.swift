@@ -307,6 +307,14 @@ final class HTTP2Session: @unchecked Sendable {
         return nghttp2_session_get_stream_remote_window_size(raw, stream.id) > 0
     }
 
+    /// The queued bytes, without shared ones, of the streams for which it has none.
+    var pausedBytes: Int {
+        streams.reduce(0) {
+            let own = $1.outbound.pendingBytes - $1.outbound.sharedBytes
+            return own > 0 && !maySend(on: $1) ? $0 + own : $0
+        }
+    }
+
     /// Half of what HTTP/2 allows, which leaves room for the initial window to grow.
     private static let largestWindow = 1 << 30
 

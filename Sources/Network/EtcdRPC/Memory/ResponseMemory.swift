@@ -65,12 +65,16 @@ final class UnreadResponses {
 
     /// Sets how the connection of a stalled client is closed. One that holds no more than its share, such as a paused
     /// watcher, is spared until the whole budget is used up.
-    func onStall(of channel: any Channel, _ close: @escaping () -> Void) {
+    /// - Parameter pausedBytes: how many of ``count`` are on streams whose own windows are shut. Claims do not know their streams, so
+    ///   the same part of those counts as paused.
+    func onStall(of channel: any Channel, pausedBytes: @escaping () -> Int = { 0 }, _ close: @escaping () -> Void) {
         stall.link = {
             let info = TCPInfo(channel)
             return (info.linkTime, info.acknowledgedBytes)
         }
-        stall.onSecond = { [budget, connection] in budget.park(connection) }
+        stall.onSecond = { [self] in
+            budget.park(connection, pausedPart: min(1, Double(pausedBytes()) / Double(max(1, count))))
+        }
         stall.start { [budget, connection] in
             if budget.used >= budget.limit || !budget.isWithinShare(connection) { close() }
         }

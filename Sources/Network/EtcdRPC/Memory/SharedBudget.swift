@@ -58,8 +58,13 @@ package final class SharedBudget: Sendable {
         wake { $0.release(-count, of: connection) }
     }
 
-    /// See `ByteBudget.park(_:)`.
-    func park(_ connection: UInt64) { wake { $0.park(connection) } }
+    /// See `ByteBudget.park(_:paused:)`.
+    /// - Parameter pausedPart: of all that the connection holds, from 0 to 1.
+    func park(_ connection: UInt64, pausedPart: Double) {
+        wake { $0.park(connection, paused: Int(Double($0.held(by: connection)) * pausedPart)) }
+    }
+
+    func paused(of connection: UInt64) -> Int { state.withLock { $0.budget.paused(of: connection) } }
 
     private func wake(_ grant: (inout ByteBudget) -> [ByteBudget.Ticket]) {
         let wakers = change { state in grant(&state.budget).compactMap { state.wakers.removeValue(forKey: $0) } }

@@ -102,7 +102,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     override func opened() {
         if let channel = context?.channel {
             server.register(self, on: channel)
-            unread.onStall(of: channel) { [self] in rejectUnread() }
+            unread.onStall(of: channel, pausedBytes: { [self] in sessionIfOpen?.pausedBytes ?? 0 }, rejectUnread)
         }
         sending.onSecond = { [self] in
             let memory = server.configuration.requestMemory
@@ -239,7 +239,8 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         let limit = memory.isOverrun ? ResponseMemory.connectionAllowance : server.configuration.connectionPendingLimit
         guard pending - maximumResponse > limit else { return }
         // What many streams share takes its memory once.
-        if shared == 0 || memory.budget.held(by: number) - maximumResponse > limit { rejectUnread() }
+        let held = shared == 0 ? pending : memory.budget.held(by: number)
+        if held - memory.budget.paused(of: number) - maximumResponse > limit { rejectUnread() }
     }
 
     private func rejectUnread() {
