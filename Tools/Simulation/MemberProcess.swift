@@ -350,7 +350,7 @@ final class MemberProcess {
         noteHanded(dispatch)
         judgeCatchUp(dispatch)
         world.progress?.checkContexts(of: dispatch.messages, from: self)
-        for message in dispatch.messages { world.send(message, from: machine) }
+        for message in dispatch.messages { sendOrWithhold(message) }
         for (message, database) in dispatch.snapshots { world.send(message, with: database, from: self) }
         if let end = dispatch.end { return stop(end) }
         for message in dispatch.appends {

@@ -12,6 +12,8 @@ struct LogWork {
     var orders: [LogBatch.Order] = []
     var isBusy = false
     var segment = ""
+    /// The heartbeat responses that a silent follower sends after its sync.
+    var withheld: [Message] = []
 }
 
 /// What the backend's thread has to do.
@@ -118,7 +120,18 @@ extension MemberProcess {
             order(.prepareSegment(opened.log))
         }
         logWork.isBusy = false
+        for message in exchange(&logWork.withheld, with: []) { world.send(message, from: machine) }
         workOnLog()
+    }
+
+    func sendOrWithhold(_ message: Message) {
+        guard message.type == .heartbeatResponse, world.lasting?.hasSilentFollowers == true else {
+            return world.send(message, from: machine)
+        }
+        // Without the mark of a member that is writing.
+        var message = message
+        message.rejectHint = 0
+        if logWork.isBusy { logWork.withheld.append(message) } else { world.send(message, from: machine) }
     }
 
     func order(_ order: BackendWork.Order) {

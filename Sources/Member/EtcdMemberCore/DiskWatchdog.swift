@@ -49,6 +49,8 @@ struct DiskWatchdog {
     private var lastWrite: (bytes: Int, milliseconds: Int64)?
     /// The last step of an election that was waited for, and until which tick.
     private var election = (term: UInt64(0), step: 0, until: 0)
+    /// When this member asked for votes, in the terms that are recent enough to wait for.
+    private var candidacies: [(term: UInt64, tick: Int)] = []
     /// Until which tick the target of a leadership transfer may be writing its vote.
     private var transferUntil = -1
     private var settlesUntil = -1
@@ -120,6 +122,15 @@ struct DiskWatchdog {
         guard (term, step) > (election.term, election.step) else { return }
         // A candidate has just written its own vote.
         election = (term, step, ticks + (isCandidate ? bounded(lastWriteTicks?.last) : writeTicks))
+        candidacies.removeAll { [ticks, electionTicks] in ticks - $0.tick > Self.maximumElectionDelay * electionTicks }
+        if isCandidate { candidacies.append((term, ticks)) }
+    }
+
+    /// A vote for this member has arrived after its `term` was over. The next one will take as long, and no candidate with a quicker
+    /// disk would ever wait for it.
+    mutating func awaitLateVoter(term: UInt64) {
+        guard let asked = candidacies.first(where: { $0.term == term }) else { return }
+        election.until = max(election.until, ticks + bounded(ticks - asked.tick))
     }
 
     /// How long a write is expected to take on any member. One long write may have been a stall that is long over.

@@ -137,6 +137,17 @@ import Testing
         #expect(waits.count { $0.election } == awaited && waits.count { $0.transfer } == awaited)
     }
 
+    @Test(arguments: [(votedIn: 2, after: 30, awaited: 30), (2, 45, 45), (3, 30, 15), (1, 30, 0), (2, 99, 50)])
+    func aLateVoterIsAwaitedForAsLongAsItTook(votedIn: UInt64, after: Int, awaited: Int) {
+        var watchdog = DiskWatchdog(electionTicks: 10)
+        for tick in 0..<after {
+            if tick == 0 || tick == 15 { watchdog.awaitElection(term: tick == 0 ? 2 : 3, isCandidate: true) }
+            _ = watchdog.tick(committed: 0)
+        }
+        watchdog.awaitLateVoter(term: votedIn)
+        #expect((0..<100).count { _ in watchdog.tick(committed: 0) } == awaited)
+    }
+
     @Test func anElectionWaitsForTheOthersDisksOnceInEachStep() {
         var watchdog = DiskWatchdog(electionTicks: 10)
         watchdog.ordered(append(1), now: 0)

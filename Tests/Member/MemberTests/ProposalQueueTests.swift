@@ -339,6 +339,16 @@ import Testing
         #expect(seen == [21, 43])
     }
 
+    /// Each letter is a tick after a silence of nine: `a` has a response that proposals waited for, `h` has another.
+    @Test(arguments: [("a", 9), ("ha", 9), ("aa", 9), ("hha", 0), ("aaa", 0)])
+    func whatAWriteHasHeldUpMayArriveInTwoTicks(ticks: String, write: Int) {
+        var writes = PeerWrites()
+        let response = Message(type: .appendResponse, to: 1, from: 2)
+        writes.heard(response, wasAwaited: false, tick: 0)
+        for (tick, kind) in zip(10..., ticks) { writes.heard(response, wasAwaited: kind == "a", tick: tick) }
+        #expect(writes.plausibleWrite == DiskWatchdog.outpacedFactor * write)
+    }
+
     /// A leader's log in milliseconds: one link, and then a disk that syncs what has arrived.
     struct World: CustomTestStringConvertible {
         var sync: Int64

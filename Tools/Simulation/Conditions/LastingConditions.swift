@@ -40,6 +40,9 @@ struct LastingConditions {
     /// Whether large values are written as fast as the cluster takes them.
     let hasFlood: Bool
     let segmentSize: Int
+    let hasPreVote: Bool
+    /// Whether followers answer heartbeats only between their syncs, as those of etcd do.
+    let hasSilentFollowers: Bool
 
     init(seed: UInt64) {
         var random = SimulationRandom(seed: ~seed)
@@ -51,7 +54,7 @@ struct LastingConditions {
         hasFlood = random.one(in: 4)
         // A flood is felt where its bytes take time.
         bandwidth = thinLink ?? (hasFlood && seed.isMultiple(of: 2) ? 200_000 : nil)
-        segmentSize = !hasFlood && random.one(in: 3) ? 64 << 10 : 2 << 20
+        let hasShortSegments = !hasFlood && random.one(in: 3)
         stallsLeader = random.one(in: 4)
         // A distant cluster elects in bounded time only if it is tuned as the manual advises, but must keep its leader without that.
         heartbeat =
@@ -63,6 +66,12 @@ struct LastingConditions {
         cutsLeader = stallsLeader && !sparesLog && random.one(in: 2)
         sparesQuorum = stallsLeader && random.one(in: 2)
         sparesLeader = hasQuickLeader || sparesQuorum
+        hasPreVote = !random.one(in: 3)
+        // A silent quorum may be gone. A leader waits for it only if its own disk is as slow or the votes were, and for less than five
+        // election timeouts, which the syncs of a new segment would exceed.
+        hasSilentFollowers =
+            !hasQuickLeader && synchronization + longestDisturbance < 5 * electionTimeout && random.one(in: 3)
+        segmentSize = hasSilentFollowers ? 16 << 20 : hasShortSegments ? 64 << 10 : 2 << 20
     }
 
     var electionTimeout: Int64 { 10 * heartbeat }
@@ -72,7 +81,10 @@ struct LastingConditions {
 
     /// All other flags have their defaults.
     var flags: [String] {
-        ["--heartbeat-interval", "\(heartbeat / 1_000)", "--election-timeout", "\(electionTimeout / 1_000)"]
+        [
+            "--heartbeat-interval", "\(heartbeat / 1_000)", "--election-timeout", "\(electionTimeout / 1_000)",
+            "--pre-vote=\(hasPreVote)",
+        ]
     }
 
     /// As they ship, or to the scale of the flood.
@@ -99,6 +111,8 @@ extension LastingConditions: CustomStringConvertible {
         if cutsLeader { parts.append("and is cut from half of its followers") }
         if sparesLeader { parts.append(sparesQuorum ? "a quorum with quick disks" : "a leader with a quick disk") }
         if hasFlood { parts.append("a flood") }
+        if !hasPreVote { parts.append("no pre-vote") }
+        if hasSilentFollowers { parts.append("followers that are silent while they sync") }
         return parts.joined(separator: ", ")
     }
 }

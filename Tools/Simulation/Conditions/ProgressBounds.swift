@@ -38,6 +38,9 @@ struct ProgressBounds {
     /// for it to finish the sync that is under way and make another.
     private var trailing: Int64 { conditions.sparesQuorum ? 2 * sync + roundTrip : 0 }
 
+    /// A round of heartbeats, which a silent follower answers after its sync.
+    private var confirmation: Int64 { roundTrip + (conditions.hasSilentFollowers ? sync : 0) }
+
     /// Entries queue on the way to the leader, on that to the followers, and there again ahead of the word that they are committed.
     private func queueing(_ bytes: Int) -> Int64 { 3 * conditions.transfer(bytes) }
 
@@ -66,7 +69,8 @@ struct ProgressBounds {
     /// A read waits for a round that is under way and then for its own: to the leader, from there to a quorum, and back. Then its
     /// member must have the entries that were committed, for which it finishes the sync that is under way and makes another.
     func read(_ backlog: Backlog) -> Int64 {
-        4 * roundTrip + 2 * sync + trailing + Self.turns + queueing(backlog.small) + wait(beside: backlog.large)
+        2 * (roundTrip + confirmation) + 2 * sync + trailing + Self.turns + queueing(backlog.small)
+            + wait(beside: backlog.large)
     }
 
     /// A renewal is a read at the leader, and may wait an eighth of that for others to share its batch.

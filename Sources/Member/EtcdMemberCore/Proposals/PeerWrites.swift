@@ -8,8 +8,8 @@ struct PeerWrites {
     private struct Peer {
         var id: UInt64
         var heardAt: Int
-        /// The gap that ended then, until it is taken for a write.
-        var gap: Int?
+        /// The gaps that ended then and in the tick before: what a write has held up may arrive in two ticks.
+        var gaps: (last: Int, before: Int)?
     }
 
     private var peers: [Peer] = []
@@ -47,11 +47,13 @@ struct PeerWrites {
             return peers.append(Peer(id: message.from, heardAt: tick))
         }
         if tick > peers[place].heardAt {
-            peers[place] = Peer(id: message.from, heardAt: tick, gap: tick - peers[place].heardAt - 1)
+            let gap = tick - peers[place].heardAt - 1
+            peers[place] = Peer(
+                id: message.from, heardAt: tick, gaps: (gap, gap > 0 ? 0 : peers[place].gaps?.last ?? 0))
         }
         guard wasAwaited else { return }
         awaited = message.from
-        guard let gap = peers[place].gap.take() else { return }
+        guard let gap = peers[place].gaps.map(max) else { return }
         (lastWrite, plausibleWrite) = (gap, DiskWatchdog.outpacedFactor * gap)
         // One hiccup of several peers must not look like one slow write after another.
         if tick - gap > newsAt { (isNew, newsAt) = (true, tick) }
