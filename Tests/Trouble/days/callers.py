@@ -66,10 +66,9 @@ class Endpoint:
 
 class Callers:
     def __init__(self, day: Day, endpoints: list[Endpoint]) -> None:
-        """The leader's endpoint is the first."""
         self.tallies: dict[str, Tally] = collections.defaultdict(Tally)
         self._day, self._endpoints = day, endpoints
-        self._loaded = endpoints[1:] if day.spares_leader else endpoints
+        self._loaded = [one for one in endpoints if one.place != "leader" or not day.spares_leader]
         self._tasks: set[asyncio.Task[Any]] = set()
         self._end: asyncio.Future[None] = asyncio.Future()
         self._watchers = [(place, Watcher(channel)) for place, channel in map(self._route, range(day.watchers))]

@@ -33,6 +33,8 @@ class Day:
     bandwidth: float = 0
     # Whether the leader's peer port cannot be reached, so that it posts its messages instead of streaming them.
     closed_port: bool = False
+    # When the leader is killed; 0 is never. Nobody calls it on such a day.
+    leader_dies_at: float = 0
 
     # To each member. Besides, each has a client of its own that puts and gets, one call at a time.
     connections: int = 1
@@ -66,6 +68,7 @@ class Day:
             self.slow_disk and f"a {self.slow_disk}'s {self.slower_by:g} s more", lengths("stalls", self.stalls),
             lengths("pauses", self.pauses), f"round trip {1000 * self.round_trip:g} ms",
             self.bandwidth and f"{self.bandwidth / MEGABYTE:g} MB/s", self.closed_port and "the leader's port closed",
+            self.leader_dies_at and f"the leader dies after {self.leader_dies_at:g} s",
             f"{self.connections * self.members} connections",
             self.spares_leader and "load on followers", self.rate and f"{self.rate:g} puts/s",
             self.busy_callers and f"{self.busy_callers * self.members} busy callers",
@@ -112,6 +115,8 @@ def draw(seed: int) -> Day:
     day.proxy = not day.auth and not day.tls and dice.random() < 0.3
     # Followers forward renewals to that port.
     day.closed_port = not day.leases and dice.random() < 0.15
+    if not day.closed_port and dice.random() > 0.8:
+        day.leader_dies_at = round(dice.uniform(1, 5), 1)
     return day
 
 

@@ -102,6 +102,10 @@ class Machines:
         for machine in self.all:
             machine.process.send_signal(number)
 
+    def kill(self, machine: Machine) -> None:
+        self.all.remove(machine)
+        machine.process.kill()
+
     def check_running(self) -> None:
         for machine in self.all:
             if (code := machine.process.poll()) is not None:

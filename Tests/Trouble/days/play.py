@@ -16,7 +16,7 @@ from pathlib import Path
 
 from days.callers import Callers, Endpoint
 from days.day import Day
-from days.machines import Machines
+from days.machines import Machine, Machines
 from days.result import Result
 from days.rpc import PORT, PROXY_PORT, Channel, Failed
 from days.wire import field, fields
@@ -88,9 +88,11 @@ async def enable_auth(channels: list[Channel]) -> str:
     return caller
 
 
-async def endure(day: Day, machines: Machines) -> float:
-    """Makes the day's stalls and pauses, until its end. Returns the lag."""
+async def endure(day: Day, machines: Machines, leader: Machine) -> float:
+    """Makes the day's incidents, until its end. Returns the lag."""
     loop, began, lag = asyncio.get_running_loop(), time.monotonic(), 0.0
+    if day.leader_dies_at:
+        loop.call_later(day.leader_dies_at, machines.kill, leader)
     for start, length in day.stalls:
         loop.call_later(start, machines.stall, began + start + length)
     for start, length in day.pauses:
@@ -111,17 +113,19 @@ async def run(day: Day, machines: Machines) -> Result:
     token = await enable_auth(operators) if day.auth else ""
     port = PROXY_PORT if day.proxy else PORT
     leader = await find_leader(machines, [Channel(host, None, port=port) for host in hosts] if day.proxy else operators)
+    called = hosts[leader + bool(day.leader_dies_at):] + hosts[:leader]
     callers = Callers(day, [
         Endpoint(
             "leader" if host == hosts[leader] else "followers", Channel(host, machines.tls, token, port),
             [Channel(host, machines.tls, token, port) for _ in range(day.connections)])
-        for host in hosts[leader:] + hosts[:leader]])
+        for host in called])
+    operators = [operators[hosts.index(host)] for host in called]
     await callers.prepare()
     first_term = await term(operators)
 
     machines.slow_down(day, machines.all[leader])
     callers.start()
-    lag = await endure(day, machines)
+    lag = await endure(day, machines, machines.all[leader])
     machines.check_running()
     # The leases are asked for first, so that what is revoked only after the day does not count.
     leases = asyncio.gather(callers.leases_left("renewed"), callers.leases_left("abandoned"))

@@ -33,6 +33,7 @@ final class ProgressObserver {
     private var heldUpBefore: Int64 = 0
     private(set) var leader: MemberProcess
     private var term: UInt64
+    private let hasPreVote: Bool
     /// The machine whose disk has stopped, when it did, and when another took over.
     private(set) var stall: (machine: SimulatedMachine, since: Mark, replaced: Mark?)?
     /// When a read began there that has no response yet.
@@ -44,7 +45,7 @@ final class ProgressObserver {
         self.world = world
         self.leader = leader
         term = leader.core.term
-        bounds = ProgressBounds(conditions)
+        (bounds, hasPreVote) = (ProgressBounds(conditions), conditions.hasPreVote)
     }
 
     private var now: Int64 { world.simulator.now }
@@ -190,15 +191,18 @@ final class ProgressObserver {
                 4 * process.core.settings.requestTimeout * 1_000 + process.core.settings.electionMilliseconds * 1_000
             check(.strandedRead, took: time(since: start), of: bound, "on m\(process.machine.number)")
         }
-        guard let stall, stall.replaced == nil else {
-            return world.recorder.check(
+        if leader.machine !== stall?.machine {
+            world.recorder.check(
                 leader.core.isLeader && leader.core.term == term,
                 "m\(leader.machine.number) has lost the leadership of term \(term) without a cause")
         }
+        guard let stall, stall.replaced == nil else { return }
         check(
             .replacement, took: now - stall.since.time, of: bounds.replacement(backlog(since: stall.since)),
             "with a stalled disk")
-        guard let next = world.leader, next !== leader else { return }
+        guard let next = world.leader, next.machine !== stall.machine else { return }
+        // Without pre-vote, a member that campaigned meanwhile deposes it.
+        if hasPreVote { (leader, term) = (next, next.core.term) }
         let others = world.members.filter(serves).compactMap(\.process?.core)
         guard others.allSatisfy({ $0.term == next.core.term && $0.hasAppliedInTerm }) else { return }
         (leader, term) = (next, next.core.term)
