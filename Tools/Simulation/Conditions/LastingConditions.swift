@@ -47,7 +47,7 @@ struct LastingConditions {
     init(seed: UInt64) {
         var random = SimulationRandom(seed: ~seed)
         members = random.pick([3, 3, 3, 5])
-        synchronization = random.pick([1, 5, 5, 20, 20, 200, 600, 1_200, 2_000]) * 1_000
+        let sync: Int64 = random.pick([1, 5, 5, 20, 20, 200, 600, 1_200, 2_000]) * 1_000
         roundTrip = random.pick([300, 2_000, 2_000, 60_000, 200_000, 600_000, 1_200_000])
         let thinLink = random.one(in: 4) ? random.pick([200_000, 1_000_000]) : nil
         disturbances = Disturbance.allCases.filter { _ in random.one(in: 4) }
@@ -66,6 +66,8 @@ struct LastingConditions {
         cutsLeader = stallsLeader && !sparesLog && random.one(in: 2)
         sparesQuorum = stallsLeader && random.one(in: 2)
         sparesLeader = hasQuickLeader || sparesQuorum
+        // A vote that takes longer than any election timeout is the hardest to wait for.
+        synchronization = sparesQuorum && random.one(in: 2) ? 3_000_000 : sync
         hasPreVote = !random.one(in: 3)
         // A silent quorum may be gone. A leader waits for it only if its own disk is as slow or the votes were, and for less than five
         // election timeouts, which the syncs of a new segment would exceed.

@@ -200,11 +200,11 @@ final class ProgressObserver {
         check(
             .replacement, took: now - stall.since.time, of: bounds.replacement(backlog(since: stall.since)),
             "with a stalled disk")
-        guard let next = world.leader, next.machine !== stall.machine else { return }
+        let others = world.members.filter(serves).compactMap(\.process)
+        guard let next = others.first(where: \.core.isLeader) else { return }
         // Without pre-vote, a member that campaigned meanwhile deposes it.
         if hasPreVote { (leader, term) = (next, next.core.term) }
-        let others = world.members.filter(serves).compactMap(\.process?.core)
-        guard others.allSatisfy({ $0.term == next.core.term && $0.hasAppliedInTerm }) else { return }
+        guard others.allSatisfy({ $0.core.term == next.core.term && $0.core.hasAppliedInTerm }) else { return }
         (leader, term) = (next, next.core.term)
         endHoldUp()
         self.stall?.replaced = mark
