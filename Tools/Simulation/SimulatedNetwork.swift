@@ -84,6 +84,7 @@ final class SimulatedNetwork {
 
     func send(_ message: Message, from: Int, to: Int) {
         if let chunks = lasting?.chunks(of: message) {
+            if self[from, to].isBlocked { return lose(message, from, to) }
             for chunk in chunks {
                 let arrival = lasting?.arrival(of: chunk, link: link(from, to), now: simulator.now, &random)
                 simulator.at(arrival ?? 0) { [self] in hand(chunk, from, to) }

@@ -256,7 +256,7 @@ package final class MemberCore {
             let isWriting = PeerWrites.isMarkedAsWriting(message)
             standstill.heard(from: message.from, isWriting: isWriting, tick: watchdog.ticks)
             standstill.reach[message.from] = message.logTerm > 0 ? message.logTerm : nil
-            if isWriting && standstill.isReached { return }
+            if isWriting && standstill.isReached(committed: committedIndex) { return }
         }
         if message.type == .heartbeatResponse { noteDigested(message) }
         if message.type == .propose && keepsForLater(message) { return }
@@ -532,7 +532,8 @@ package final class MemberCore {
     }
 
     private func send(_ message: Message) {
-        if standstill.isReached, diskIsStalled, message.type == .heartbeat || message.type == .append { return }
+        let isSilent = diskIsStalled && standstill.isReached(committed: committedIndex)
+        if isSilent, message.type == .heartbeat || message.type == .append { return }
         var message = message
         // Raft does not use these fields, here or in etcd. A follower answers what it does not need with its commit index, which
         // ends a probe without a comparison; so appends are checked until they follow an entry of this term.

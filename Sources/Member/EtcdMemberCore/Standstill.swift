@@ -14,12 +14,15 @@ struct Standstill {
     private var writing: [UInt64: Int] = [:]
     /// The ``bits(of:where:)`` the voters with which each follower is connected, itself included. Members of etcd do not tell.
     var reach: [UInt64: UInt64] = [:]
-    private(set) var isReached = false
+    private var wasReached = false
 
     /// Whether entries have waited an election timeout for a quorum.
     var lacksQuorum: Bool { ticks.before + ticks.since >= electionTicks }
 
     init(electionTicks: Int) { self.electionTicks = electionTicks }
+
+    /// A commit ends it at once, or the appends that follow the commit would be lost.
+    func isReached(committed: UInt64) -> Bool { wasReached && committed == self.committed }
 
     /// A bit for each voter, in the order of their ids.
     static func bits(of voters: some Sequence<UInt64>, where isSet: (UInt64) -> Bool) -> UInt64 {
@@ -32,7 +35,7 @@ struct Standstill {
         let (own, commit) = (status.basic.id, status.basic.hardState.commit)
         guard exchange(&committed, with: commit) == commit, commit < status.basic.lastIndex, !status.progress.isEmpty
         else {
-            return (ticks, isReached) = ((0, 0), false)
+            return (ticks, wasReached) = ((0, 0), false)
         }
         heard(from: own, isWriting: isWriting, tick: tick)
         writing = writing.filter { tick - $0.value < electionTicks }
@@ -49,6 +52,6 @@ struct Standstill {
         // After a stall that all have shared, the follower's time says little about its disk.
         let timeoutTicks = min(
             DiskWatchdog.outpacedFactor * ticks.before, DiskWatchdog.maximumElectionDelay * electionTicks)
-        isReached = able > voters.count / 2 && ticks.since >= max(electionTicks, timeoutTicks)
+        wasReached = able > voters.count / 2 && ticks.since >= max(electionTicks, timeoutTicks)
     }
 }
