@@ -126,9 +126,9 @@ struct DiskWatchdog {
         if isCandidate { candidacies.append((term, ticks)) }
     }
 
-    /// A vote for this member has arrived after its `term` was over. The next one will take as long, and no candidate with a quicker
-    /// disk would ever wait for it.
-    mutating func awaitLateVoter(term: UInt64) {
+    /// A voter has responded to this member's candidacy in `term`. Its next vote, for this member or for itself, will take as long, and
+    /// without pre-vote a candidate with a quicker disk would always be a term ahead of it.
+    mutating func awaitVoter(term: UInt64) {
         guard let asked = candidacies.first(where: { $0.term == term }) else { return }
         election.until = max(election.until, ticks + bounded(ticks - asked.tick))
     }

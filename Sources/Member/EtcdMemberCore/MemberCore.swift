@@ -268,9 +268,7 @@ package final class MemberCore {
         guard history.follows(message) else { return }
         // The response would leave together with the vote, and start an election against the leader that this makes.
         if message.type == .preVote, watchdog.isWritingVote { return }
-        if message.type == .voteResponse, !message.reject, message.term < term, leader == 0 {
-            watchdog.awaitLateVoter(term: message.term)
-        }
+        if message.type == .voteResponse, leader == 0 { watchdog.awaitVoter(term: message.term) }
         if message.type == .append, let refusal = refusal(ofAppend: message) { return output.refusal = refusal }
         if message.type == .append, message.term >= term { announcedCommit = message.commit }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }

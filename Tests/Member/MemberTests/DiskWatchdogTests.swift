@@ -144,7 +144,7 @@ import Testing
             if tick == 0 || tick == 15 { watchdog.awaitElection(term: tick == 0 ? 2 : 3, isCandidate: true) }
             _ = watchdog.tick(committed: 0)
         }
-        watchdog.awaitLateVoter(term: votedIn)
+        watchdog.awaitVoter(term: votedIn)
         #expect((0..<100).count { _ in watchdog.tick(committed: 0) } == awaited)
     }
 
