@@ -68,11 +68,12 @@ struct LastingConditions {
         sparesLeader = hasQuickLeader || sparesQuorum
         // A vote that takes longer than any election timeout is the hardest to wait for.
         synchronization = sparesQuorum && random.one(in: 2) ? 3_000_000 : sync
-        hasPreVote = !random.one(in: 3)
         // A silent quorum may be gone. A leader waits for it only if its own disk is as slow or the votes were, and for less than five
         // election timeouts, which the syncs of a new segment would exceed.
         hasSilentFollowers =
             !hasQuickLeader && synchronization + longestDisturbance < 5 * electionTimeout && random.one(in: 3)
+        // Without it, Raft lets a member that misses heartbeats depose any leader and outrun any candidate.
+        hasPreVote = cutsLeader || hasSilentFollowers || random.one(in: 2)
         segmentSize = hasSilentFollowers ? 16 << 20 : hasShortSegments ? 64 << 10 : 2 << 20
     }
 
