@@ -129,7 +129,9 @@ struct DiskWatchdog {
     /// A voter has responded to this member's candidacy in `term`. If that took an election timeout, so will its next vote, for this
     /// member or for itself. Without pre-vote a candidate with a quicker disk would always be a term ahead of it.
     mutating func awaitVoter(term: UInt64) {
-        guard let asked = candidacies.first(where: { $0.term == term }), ticks - asked.tick >= electionTicks else { return }
+        guard let asked = candidacies.first(where: { $0.term == term }), ticks - asked.tick >= electionTicks else {
+            return
+        }
         election.until = max(election.until, ticks + bounded(ticks - asked.tick))
     }
 

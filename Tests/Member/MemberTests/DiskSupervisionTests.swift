@@ -149,6 +149,24 @@ import Testing
         #expect(try first.contents() == ["a": "1"])
     }
 
+    /// A follower of etcd that is silent for a sync, and then has more to receive than was sent to it.
+    @Test func theCommitThatEndsAStandstillLosesNoAppend() throws {
+        var trio = try Trio(seed: 7)
+        let first = try trio.elect()
+        let slow = try #require(trio.members.first { $0 !== first })
+        (first.diskStalls, slow.diskStalls) = (true, true)
+        first.put("a", "1")
+        try trio.settle()
+        trio.cut = [id(slow)]
+        for _ in 0..<50 where !first.core.standstill.isReached(committed: first.core.committedIndex) { try trio.tick() }
+        try #require(first.core.standstill.isReached(committed: first.core.committedIndex))
+        (trio.cut, slow.diskStalls) = ([], false)
+        try trio.settle()
+        first.put("b", "1")
+        try trio.settle()
+        #expect(try slow.contents() == ["a": "1", "b": "1"])
+    }
+
     /// Followers of etcd are silent while they sync. A silence that outlasts any write is a lost quorum all the same.
     @Test(arguments: [(30, true), (80, false)])
     func silentFollowersGetTheTimeOfTheLeadersOwnWrite(ticks: Int, stillLeads: Bool) throws {

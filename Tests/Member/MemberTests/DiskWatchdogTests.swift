@@ -137,7 +137,9 @@ import Testing
         #expect(waits.count { $0.election } == awaited && waits.count { $0.transfer } == awaited)
     }
 
-    @Test(arguments: [(votedIn: 2, after: 30, awaited: 30), (2, 45, 45), (3, 30, 15), (3, 24, 0), (1, 30, 0), (2, 99, 50)])
+    @Test(arguments: [
+        (votedIn: 2, after: 30, awaited: 30), (2, 45, 45), (3, 30, 15), (3, 24, 0), (1, 30, 0), (2, 99, 50),
+    ])
     func aLateVoterIsAwaitedForAsLongAsItTook(votedIn: UInt64, after: Int, awaited: Int) {
         var watchdog = DiskWatchdog(electionTicks: 10)
         for tick in 0..<after {

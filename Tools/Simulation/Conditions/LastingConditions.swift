@@ -70,8 +70,9 @@ struct LastingConditions {
         synchronization = sparesQuorum && random.one(in: 2) ? 3_000_000 : sync
         // A silent quorum may be gone. A leader waits for it only if its own disk is as slow or the votes were, and for less than five
         // election timeouts, which the syncs of a new segment would exceed.
-        hasSilentFollowers =
-            !hasQuickLeader && synchronization + longestDisturbance < 5 * electionTimeout && random.one(in: 3)
+        let outwaitsSilence = !hasQuickLeader && synchronization + longestDisturbance < 5 * electionTimeout
+        // Among five, a slow successor rightly gives way to a quick member if a silent one might complete that one's quorum.
+        hasSilentFollowers = outwaitsSilence && (members == 3 || !sparesQuorum) && random.one(in: 3)
         // Without it, Raft lets a member that misses heartbeats depose any leader and outrun any candidate.
         hasPreVote = cutsLeader || hasSilentFollowers || random.one(in: 2)
         segmentSize = hasSilentFollowers ? 16 << 20 : hasShortSegments ? 64 << 10 : 2 << 20
