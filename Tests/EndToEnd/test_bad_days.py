@@ -18,8 +18,8 @@ SKIPPED = 77
 # Days that ours gets through with time to spare, so that a busy machine changes no count.
 SEEDS = {
     "slow quorum": 45, "stalls": 383, "pauses": 14, "far apart": 58, "locks": 77, "lists": 82, "large puts": 32,
-    "closed port": 67}
-IN_SOAK = ("pauses", "locks", "lists")
+    "closed port": 67, "dead leader": 69}
+IN_SOAK = ("pauses", "locks", "lists", "dead leader")
 
 
 @pytest.mark.ours_only

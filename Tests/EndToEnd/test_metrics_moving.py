@@ -644,7 +644,7 @@ def test_a_leader_that_is_left_alone(cluster_with, kind):
         assert after["etcd_server_is_leader"].value() == 0
         failed = "etcd_server_proposals_failed_total"
         assert after[failed].value() - before[failed].value() >= 1
-        # Ours gives reads up with the leadership, genuine etcd when their time is over.
+        # Ours counts the lost leadership, genuine etcd the timeout.
         assert sum(after[f"etcd_server_{name}"].value() for name in (
             "slow_read_indexes_total", "read_indexes_failed_total")) >= 1
     finally:

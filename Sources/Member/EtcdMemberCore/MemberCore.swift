@@ -511,12 +511,11 @@ package final class MemberCore {
         for message in votes { send(message) }
     }
 
-    /// Notices a change of leader. The oldest reads that the previous one has not confirmed fail, so that their clients can try
-    /// another member. A follower takes them to the new leader too if that comes by a transfer.
+    /// Notices a change of leader.
     private func noteLeader(now: Int64) {
         let current = (leader: leader, term: term)
         guard followed != current else { return }
-        let keepsReads = followed.leader == 0 || isTransferTerm && followed.leader != settings.memberID
+        if followed.leader != 0 { reads.noteLeaderLost() }
         followed = current
         followedSince = now
         hasNewLeader = true
@@ -525,8 +524,6 @@ package final class MemberCore {
         if isLeader { electedAt = now } else { peerWrites = PeerWrites(start: watchdog.ticks) }
         membershipChanges.noteLeaderLost()
         reads.askAgain()
-        guard !keepsReads else { return }
-        for token in reads.takeOldestRound() { output.failedReads.append((token, .leaderChanged)) }
     }
 
     private func send(_ message: Message) {

@@ -4,8 +4,8 @@ import EtcdInvariants
 /// (Raft thesis, section 6.4).
 ///
 /// All reads that arrive before a round is asked for share that round. Each question has a higher context than the last, and its
-/// response, however late, confirms every round that was asked for up to then, and none that came after. If the leader is lost, the
-/// oldest round fails at once, as the only one does in etcd, and the others go to the next leader.
+/// response, however late, confirms every round that was asked for up to then, and none that came after. If the leader is lost, they go
+/// to the next one. etcd fails its only round then, but that may have one read where the oldest here has a crowd.
 ///
 /// One timeout runs at a time, as in etcd: that of reads which arrive meanwhile begins when those before them have ended.
 struct ReadQueue {
@@ -36,7 +36,7 @@ struct ReadQueue {
     private var askedAt: Int64?
     /// Responses that nothing waited for any more, and rounds that got none in time.
     private(set) var slowRounds: UInt64 = 0
-    /// Rounds that failed because their leader was lost.
+    /// How often a leader was lost that had a question to answer.
     private(set) var failedRounds: UInt64 = 0
 
     /// A queue whose contexts begin after `seed`, which differs between runs.
@@ -78,25 +78,17 @@ struct ReadQueue {
         if answered == 0 { slowRounds += 1 }
         // Indexes only grow, so a later round never waits for less than an earlier one.
         let index = max(index, confirmed.last?.index ?? 0)
-        for position in 0..<answered { confirmed.append((index, rounds[position].tokens)) }
-        removeRounds(answered)
-    }
-
-    private mutating func removeRounds(_ count: Int) {
-        for position in 0..<count { timed.count = max(0, timed.count - rounds[position].tokens.count) }
-        rounds.removeFirst(count)
+        for position in 0..<answered {
+            confirmed.append((index, rounds[position].tokens))
+            timed.count = max(0, timed.count - rounds[position].tokens.count)
+        }
+        rounds.removeFirst(answered)
     }
 
     /// The leader may not know what was asked so far, so it is asked at once.
     mutating func askAgain() { askedAt = nil }
 
-    /// Takes out the oldest reads that the leader has not confirmed, because it is lost.
-    mutating func takeOldestRound() -> [UInt64] {
-        guard let oldest = rounds.first else { return [] }
-        failedRounds += 1
-        removeRounds(1)
-        return oldest.tokens
-    }
+    mutating func noteLeaderLost() { if !rounds.isEmpty { failedRounds += 1 } }
 
     func hasReady(applied: UInt64) -> Bool { confirmed.first.map { $0.index <= applied } ?? false }
 

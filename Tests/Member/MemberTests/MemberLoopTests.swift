@@ -194,7 +194,7 @@ import Testing
     }
 
     /// A leader that hears no quorum for an election timeout steps down. Its successor may know the lease.
-    @Test func readsFailWithTheLeaderAndRenewalsWaitForTheNext() throws {
+    @Test func readsAndRenewalsWaitForTheNextLeader() throws {
         try LoopTranscript().check(
             """
             read x
@@ -204,7 +204,6 @@ import Testing
 
             wait 2000
             ----
-            settle: answer read x (etcdserver: leader changed)
             """)
     }
 

@@ -12,7 +12,7 @@ import Testing
 /// | `applied 5` | which reads are ready when 5 is applied |
 /// | `expire 100` | which reads are given up at 100 ms |
 /// | `late 100` | which confirmed reads are given up at 100 ms; `late 100 at 3`: if 3 is applied |
-/// | `lose` | the leader is lost: which reads fail |
+/// | `lose` | the leader is lost |
 /// | `commit` | the leader has committed its first entry |
 /// | `counts` | how many rounds were slow, and how many failed |
 @Suite struct ReadQueueTests {
@@ -39,7 +39,7 @@ import Testing
             case "late":
                 let applied = UInt64(numbers.count > 1 ? numbers[1] : 0)
                 result = "\(queue.takeUnapplied(now: numbers[0], applied: applied, timeout: Self.timeout))"
-            case "lose": result = "\(queue.takeOldestRound())"
+            case "lose": queue.noteLeaderLost()
             case "commit": queue.askAgain()
             case "counts": result = "\(queue.slowRounds) \(queue.failedRounds)"
             case "empty": result = "\(queue.isEmpty)"
@@ -175,7 +175,7 @@ import Testing
             """)
     }
 
-    @Test(arguments: ["expire 2000: [1]", "lose: [1]", "confirm 1 at 5"])
+    @Test(arguments: ["expire 2000: [1]", "confirm 1 at 5"])
     func theTimeoutOfLaterReadsBeginsWhenThoseBeforeThemHaveEnded(end: String) throws {
         try check(
             """
@@ -194,38 +194,19 @@ import Testing
             """)
     }
 
-    @Test func laterRoundsGoToTheNextLeader() throws {
+    @Test func allRoundsGoToTheNextLeader() throws {
         try check(
             """
+            lose
             add 1
             ask 0: [1]
             add 2
             ask 10: [2]
-            lose: [1]
+            lose
+            counts: 0 1
             ask 510: [3]
             confirm 3 at 5
-            applied 5: [2]
-            """)
-    }
-
-    @Test func readsThatALostLeaderWasAskedAboutFailAtOnce() throws {
-        try check(
-            """
-            add 1
-            ask 0: [1]
-            confirm 1 at 5
-            add 2 3
-            ask 10: [2]
-            add 4
-            lose: [2, 3]
-            counts: 0 1
-            applied 5: [1]
-            ask 20: [3]
-            confirm 2 at 6
-            applied 6: []
-            confirm 3 at 6
-            applied 6: [4]
-            counts: 1 1
+            applied 5: [1, 2]
             empty: true
             """)
     }

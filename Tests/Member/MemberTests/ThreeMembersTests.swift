@@ -92,7 +92,7 @@ import Testing
         }
     }
 
-    @Test func readsFailAtOnceWhenTheirLeaderIsLost() throws {
+    @Test func readsGoToTheNextLeader() throws {
         var trio = try Trio(seed: 11)
         let first = try trio.elect()
         trio.cut = [first.core.settings.memberID]
@@ -101,22 +101,20 @@ import Testing
         follower.core.read(2)
         follower.turn()
         let second = try trio.elect()
-        #expect(follower.failedReads.map(\.token) == [2])
-        #expect(follower.failedReads.map(\.error) == [.leaderChanged])
+        #expect(follower.readyReads == [2] && follower.failedReads.isEmpty)
         #expect(follower.core.failedReadRounds == 1)
         // The leader that was cut off finds out by itself, by its quorum check.
-        for _ in 0..<25 where first.failedReads.isEmpty {
+        for _ in 0..<25 where first.core.isLeader {
             first.tick()
             try first.settle()
         }
-        #expect(first.failedReads.map(\.error) == [.leaderChanged])
         #expect(first.core.leader == 0)
         // What is asked while there is no leader waits for one.
         first.core.read(3)
         try first.settle()
         trio.cut = []
         for _ in 0..<50 where first.readyReads.isEmpty { try trio.tick() }
-        #expect(first.readyReads == [3])
+        #expect(first.readyReads == [1, 3])
         #expect(first.core.leader == second.core.leader)
     }
 

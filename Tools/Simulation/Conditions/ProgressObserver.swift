@@ -142,8 +142,8 @@ final class ProgressObserver {
             return check(demand, took: time, of: bound, place())
         }
         world.recorder.note(.failed, process.machine.number, 0, 0, 0, "\(error)")
-        // Or it is lost with that leader.
-        if metFailover { return }
+        // Or it is lost with that leader, which a read never is.
+        if metFailover, demand != .read || Self.timeouts.contains(error) { return }
         // However long a flood is, it moves, and so a large write has no more cause to time out than a small one.
         let allowed = (demand == .largeWrite ? bounds.smallWrite(backlog) : bound) + mark.heldUp - start.heldUp
         world.recorder.check(
@@ -177,7 +177,7 @@ final class ProgressObserver {
         strandedRead = mark
         waiting += 1
         process.later(0) { [self] in
-            process.confirmRead(retrying: .elections, until: .max) { [self] _ in
+            process.confirmRead(retrying: .catchUp, until: .max) { [self] _ in
                 (strandedRead, waiting) = (nil, waiting - 1)
             }
         }

@@ -4,19 +4,16 @@ import EtcdAPI
 ///
 /// The member gives up every read in time, so that those of departed callers do not gather. Each call then waits as long as it
 /// would in etcd: one that ends sooner fails where etcd serves, and one that ends later keeps its client from trying another member.
-package enum ReadRetry: Comparable, CaseIterable, Sendable {
+package enum ReadRetry: CaseIterable, Sendable {
     /// A member that is behind, as during a leader's snapshot.
     case catchUp
-    /// Changes of the leader, too.
-    case elections
     /// Also a member that is cut off, or whose log hangs.
     case outages
 
     package func covers(_ error: EtcdError) -> Bool {
         switch error {
         case .timeoutWaitAppliedIndex: true
-        case .leaderChanged: self >= .elections
-        case .timeout: self >= .outages
+        case .timeout: self == .outages
         default: false
         }
     }

@@ -88,7 +88,7 @@ final class AuthGuard: Sendable {
 
     /// How long a call waits for its token: without end, unless etcd turns to the leader before it looks at the token.
     static func retry(_ method: EtcdMethod, _ message: [UInt8]) -> ReadRetry {
-        needsLeaderFirst(method, message) ? .elections : .outages
+        needsLeaderFirst(method, message) ? .catchUp : .outages
     }
 
     private static func needsLeaderFirst(_ method: EtcdMethod, _ message: [UInt8]) -> Bool {
