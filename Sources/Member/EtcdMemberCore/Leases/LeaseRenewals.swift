@@ -104,10 +104,8 @@ struct LeaseRenewals {
         case .questions(let questions, let then): begin(questions, then: then, &context)
         case .confirmedRenewals(let renewals, let error): complete(renewals, error, &context)
         case .confirmed(let call, let positions, nil): for position in positions { report(call, position, &context) }
-        case .confirmed(let call, let positions, let error?):
-            for position in positions {
-                answer(call, position, error == .leaderChanged ? .notPrimary : .timedOut, &context)
-            }
+        case .confirmed(let call, let positions, .some):
+            for position in positions { answer(call, position, .timedOut, &context) }
         }
     }
 
