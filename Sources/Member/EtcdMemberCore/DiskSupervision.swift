@@ -45,8 +45,9 @@ extension MemberCore {
             }
         }
         guard diskHasFailed || watchdog.isOutpaced else { return diskSupervision.handover = nil }
-        guard isLeader, confState.voters != [settings.memberID] else { return }
-        giveWay()
+        let successors = confState.voters.filter { $0 != settings.memberID && (diskHasFailed || mayReplaceLeader($0)) }
+        guard isLeader, !successors.isEmpty else { return }
+        giveWay(to: successors)
     }
 
     /// To be called in each tick. A leader whose `db` alone is stalled serves until its memory is full, so it does not step down if
@@ -56,20 +57,22 @@ extension MemberCore {
         guard !wasStoodIn else { return }
         let requestTicks = Int(settings.requestTimeout) * settings.electionTicks / Int(settings.electionMilliseconds)
         commitWatchdog.tick(applied: appliedIndex, requestTicks: requestTicks)
-        guard let better = commitWatchdog.takeBetterVoter(), isLeader, takesProposals, !diskIsStalled else { return }
+        guard let better = commitWatchdog.takeBetterVoter(), isLeader, takesProposals, !diskIsStalled,
+            mayReplaceLeader(better)
+        else { return }
         output.diskNotices.append(.handingOverForDatabase(to: better))
         raft.transferLeadership(to: better)
     }
 
-    /// Transfers leadership to the follower with the longest log; within Raft's window it has even the entries that the leader could
+    /// Transfers leadership to the best of `successors`; within Raft's window it has even the entries that the leader could
     /// not write. If no follower was heard from since Raft's last quorum check, the next turn tries again. A leader that is still one
     /// after an election timeout steps down.
-    private func giveWay() {
+    private func giveWay(to successors: [UInt64]) {
         if diskSupervision.handover?.term != term { diskSupervision.handover = (term, watchdog.ticks) }
         if let start = diskSupervision.handover?.tick, watchdog.ticks - start >= settings.electionTicks {
             raft.resign()
             output.diskNotices.append(.resigned)
-        } else if raft.leadTransferee == 0, let best = bestFollower {
+        } else if raft.leadTransferee == 0, let best = bestFollower(where: successors.contains) {
             output.diskNotices.append(.handingOver(to: best))
             raft.transferLeadership(to: best)
         }

@@ -53,13 +53,27 @@ extension MemberCore {
         }
     }
 
-    /// The voter with the longest log, of those that this leader has heard from recently; nil if there is none. An unfit one is
-    /// the last choice.
-    var bestFollower: UInt64? {
+    var bestFollower: UInt64? { bestFollower { _ in true } }
+
+    /// Of the voters that this leader has heard from recently, one that has what is committed, then the best connected, then that with
+    /// the longest log; nil if there is none. An unfit one is the last choice.
+    func bestFollower(where isWanted: (UInt64) -> Bool) -> UInt64? {
         let candidates = raft.status.progress.filter { id, progress in
-            id != settings.memberID && !progress.isLearner && progress.recentlyActive
+            id != settings.memberID && !progress.isLearner && progress.recentlyActive && isWanted(id)
         }
         let fit = candidates.filter { !unfit.contains($0.key) }
-        return (fit.isEmpty ? candidates : fit).max { ($0.value.match, $0.key) < ($1.value.match, $1.key) }?.key
+        return (fit.isEmpty ? candidates : fit).map { id, progress in
+            (min(progress.match, committedIndex), reach(of: id).nonzeroBitCount, progress.match, id)
+        }.max(by: <)?.3
     }
+
+    /// Whether `voter` is connected to a quorum without this leader, or to all that this leader is. Otherwise only this leader's vote
+    /// would elect it, and those who reach only this leader would be left without one for good.
+    func mayReplaceLeader(_ voter: UInt64) -> Bool {
+        let others = reach(of: voter) & Standstill.bits(of: confState.voters) { $0 != settings.memberID }
+        return others.nonzeroBitCount > confState.voters.count / 2 || reach(of: voter) == connectedVoters
+    }
+
+    /// Those of this member's connected voters with which `voter` is connected too; all, if it does not tell.
+    private func reach(of voter: UInt64) -> UInt64 { (standstill.reach[voter] ?? .max) & connectedVoters }
 }

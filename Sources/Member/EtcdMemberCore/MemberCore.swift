@@ -132,7 +132,7 @@ package final class MemberCore {
     var peerWrites = PeerWrites()
     private(set) var standstill: Standstill
     /// As of the last tick; see ``Standstill/reach``.
-    private var connectedVoters: UInt64 = 0
+    private(set) var connectedVoters: UInt64 = 0
     var commitWatchdog: CommitWatchdog
     var diskSupervision = DiskSupervision()
     var output = Output()

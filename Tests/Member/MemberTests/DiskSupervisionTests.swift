@@ -108,6 +108,30 @@ import Testing
         #expect(first.takeReply(request) != nil)
     }
 
+    /// Members by their places, the leader first: the links between followers that are down, and who may lead after its stall.
+    @Test(arguments: [
+        (3, [[1, 2]], [0]), (5, [[1, 3], [1, 4], [2, 3], [2, 4]], [0]), (5, [[3, 4], [2, 4]], [1]),
+        (5, [[1, 2], [1, 3]], [4]), (5, [[1, 4], [2, 4], [3, 4]], [1, 2, 3]),
+    ])
+    func leadershipMovesOnlyToAVoterThatTheOthersReach(size: Int, down: [[Int]], leaders: [Int]) throws {
+        var trio = try Trio(seed: 7, names: (0..<size).map { "m\($0)" })
+        let first = try trio.elect()
+        let members = [first] + trio.members.filter { $0 !== first }
+        trio.cutLinks = Set(down.map { Set($0.map { id(members[$0]) }) })
+        for member in members {
+            member.core.peerActiveSince = { [cut = trio.cutLinks, own = id(member)] in
+                cut.contains([own, $0]) ? nil : .min
+            }
+        }
+        for _ in 0..<3 { try trio.tick() }
+        first.diskStalls = true
+        first.put("a", "1")
+        for _ in 0..<40 { try trio.tick() }
+        first.diskStalls = false
+        for _ in 0..<5 { try trio.tick() }
+        #expect(leaders.contains { members[$0].core.isLeader && first.core.leader == id(members[$0]) })
+    }
+
     /// Members by their places, the leader first: whose disks stall, and whom the leader cannot reach.
     @Test(arguments: [(3, [0], [1]), (5, [1], [2, 3]), (5, [0], [1, 2, 3]), (5, [0, 1], [2])])
     func aLeaderThatCannotCommitLetsAHealthyQuorumGoOn(size: Int, stalled: [Int], unreachable: [Int]) throws {

@@ -34,6 +34,7 @@ final class BadDay {
             let followers = world.members.filter { $0 !== progress.leader.machine }.shuffled(using: &random)
             for machine in followers.prefix(conditions.members / 2) { machine.diskSpeed.lasting = 1_000 }
         }
+        splitFollowers(true)
         var later = (0..<random.below(3)).map { _ in [drawCrowd()] }
         if conditions.hasFlood { later.append(drawFlood()) }
         let leaseHolders = world.members + (random.one(in: 3) ? drawLeaseHolders() : [])
@@ -80,6 +81,7 @@ final class BadDay {
     func end() {
         isOver = true
         cutStalledLeader(false)
+        splitFollowers(false)
         world.progress = nil
         world.network.lasting?.heal()
         for machine in world.members { machine.diskSpeed.lasting = nil }
@@ -174,6 +176,17 @@ final class BadDay {
         }
     }
 
+    private func splitFollowers(_ isSplit: Bool) {
+        guard conditions.splitsFollowers else { return }
+        let followers = world.members.map(\.number).filter { $0 != progress.leader.machine.number }
+        for one in followers.prefix(followers.count / 2) {
+            for other in followers.suffix(followers.count / 2) {
+                world.network[one, other].isBlocked = isSplit
+                world.network[other, one].isBlocked = isSplit
+            }
+        }
+    }
+
     /// Takes the backend's thread between two orders, until the day is over.
     private func occupyBackend(of process: MemberProcess) {
         guard !process.backendWork.isBusy else { return process.later(10) { [self] in occupyBackend(of: process) } }
@@ -192,6 +205,7 @@ final class BadDay {
             // They do not all come back in the same instant.
             let own = length - random.within(0...20_000)
             switch disturbance {
+            case .hiccup where conditions.splitsFollowers && machine !== progress.leader.machine: break
             case .hiccup: machine.diskSpeed.stalledUntil = world.simulator.now + own
             case .pause: machine.process?.pause(for: own)
             case .slowRead: if random.one(in: 2) { machine.process?.store.readsEndAt = world.simulator.now + length }

@@ -43,6 +43,8 @@ struct LastingConditions {
     let hasPreVote: Bool
     /// Whether followers answer heartbeats only between their syncs, as those of etcd do.
     let hasSilentFollowers: Bool
+    /// Whether one half of the followers cannot reach the other, and hiccups strike only the leader between them.
+    let splitsFollowers: Bool
 
     init(seed: UInt64) {
         var random = SimulationRandom(seed: ~seed)
@@ -75,6 +77,7 @@ struct LastingConditions {
         hasSilentFollowers = outwaitsSilence && (members == 3 || !sparesQuorum) && random.one(in: 3)
         // Without it, Raft lets a member that misses heartbeats depose any leader and outrun any candidate.
         hasPreVote = cutsLeader || hasSilentFollowers || random.one(in: 2)
+        splitsFollowers = !stallsLeader && hasPreVote && disturbances.contains(.hiccup) && random.one(in: 2)
         segmentSize = hasSilentFollowers ? 16 << 20 : hasShortSegments ? 64 << 10 : 2 << 20
     }
 
@@ -115,6 +118,7 @@ extension LastingConditions: CustomStringConvertible {
         if cutsLeader { parts.append("and is cut from half of its followers") }
         if sparesLeader { parts.append(sparesQuorum ? "a quorum with quick disks" : "a leader with a quick disk") }
         if hasFlood { parts.append("a flood") }
+        if splitsFollowers { parts.append("followers in two halves") }
         if !hasPreVote { parts.append("no pre-vote") }
         if hasSilentFollowers { parts.append("followers that are silent while they sync") }
         return parts.joined(separator: ", ")
