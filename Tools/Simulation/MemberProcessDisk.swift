@@ -128,9 +128,9 @@ extension MemberProcess {
         guard message.type == .heartbeatResponse, world.lasting?.hasSilentFollowers == true else {
             return world.send(message, from: machine)
         }
-        // Without the mark of a member that is writing.
+        // It tells neither that it is writing nor whom it reaches.
         var message = message
-        message.rejectHint = 0
+        (message.rejectHint, message.logTerm) = (0, 0)
         if logWork.isBusy { logWork.withheld.append(message) } else { world.send(message, from: machine) }
     }
 

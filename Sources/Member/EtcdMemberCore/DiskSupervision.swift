@@ -20,6 +20,8 @@ struct DiskSupervision {
     fileprivate var isStalled = false
     /// The term in which this leader began a leadership transfer, and the tick.
     fileprivate var handover: (term: UInt64, tick: Int)?
+    /// The term in which this leader is silent until its write has finished.
+    fileprivate var silentTerm: UInt64?
 }
 
 /// A leader gives way if its disk has failed, or is stalled while the disks of a quorum are not. Where all are slow, another leader
@@ -35,7 +37,12 @@ extension MemberCore {
     /// Whether no write has finished for an election timeout.
     var diskIsStalled: Bool { watchdog.isStalled }
 
+    /// Followers of etcd do not tell whom they reach. So this leader does as etcd's would: it sends nothing and counts no time, and
+    /// their pre-votes show whether they can do without it.
+    var leavesElectionToFollowers: Bool { diskSupervision.silentTerm == term }
+
     func superviseDisk() {
+        if !diskIsStalled || diskHasFailed { diskSupervision.silentTerm = nil }
         if diskIsStalled != diskSupervision.isStalled {
             diskSupervision.isStalled = diskIsStalled
             // A disk that has failed was already reported where it failed.
@@ -45,8 +52,13 @@ extension MemberCore {
             }
         }
         guard diskHasFailed || watchdog.isOutpaced else { return diskSupervision.handover = nil }
-        let successors = confState.voters.filter { $0 != settings.memberID && (diskHasFailed || mayReplaceLeader($0)) }
-        guard isLeader, !successors.isEmpty else { return }
+        guard isLeader else { return }
+        let followers = confState.voters.filter { $0 != settings.memberID }
+        let successors = followers.filter { diskHasFailed || peerActiveSince($0) != nil && mayReplaceLeader($0) }
+        guard !successors.isEmpty else {
+            if followers.contains(where: { standstill.reach[$0] == nil }) { diskSupervision.silentTerm = term }
+            return
+        }
         giveWay(to: successors)
     }
 

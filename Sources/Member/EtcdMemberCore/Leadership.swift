@@ -67,9 +67,10 @@ extension MemberCore {
         }.max(by: <)?.3
     }
 
-    /// Whether `voter` is connected to a quorum without this leader, or to all that this leader is. Otherwise only this leader's vote
+    /// Whether `voter` says that it is connected to a quorum without this leader, or to all that this leader is. Otherwise only this leader's vote
     /// would elect it, and those who reach only this leader would be left without one for good.
     func mayReplaceLeader(_ voter: UInt64) -> Bool {
+        guard standstill.reach[voter] != nil else { return false }
         let others = reach(of: voter) & Standstill.bits(of: confState.voters) { $0 != settings.memberID }
         return others.nonzeroBitCount > confState.voters.count / 2 || reach(of: voter) == connectedVoters
     }

@@ -224,7 +224,8 @@ package final class MemberCore {
         standstill.tick(watchdog.ticks, raft.status, isWriting: watchdog.isWriting)
         if isLeader {
             // Followers of etcd answer no heartbeat while they sync.
-            let excusesSilence = watchdog.isInSlowWrite(peerWrites, voters: confState.voters.count)
+            let excusesSilence =
+                leavesElectionToFollowers || watchdog.isInSlowWrite(peerWrites, voters: confState.voters.count)
             if excusesSilence || watchdog.awaitsTransferee { raft.beat() } else { raft.tick() }
         } else if !awaitsDisks {
             raft.tick()
@@ -527,7 +528,7 @@ package final class MemberCore {
     }
 
     private func send(_ message: Message) {
-        let isSilent = diskIsStalled && standstill.isReached(committed: committedIndex)
+        let isSilent = leavesElectionToFollowers || diskIsStalled && standstill.isReached(committed: committedIndex)
         if isSilent, message.type == .heartbeat || message.type == .append { return }
         var message = message
         // Raft does not use these fields, here or in etcd. A follower answers what it does not need with its commit index, which

@@ -20,6 +20,9 @@ import Testing
         "a slow voter without pre-vote": { $0.sparesQuorum && $0.synchronization == 3_000_000 && !$0.hasPreVote },
         "a slow voter that is silent": { $0.sparesQuorum && $0.synchronization == 3_000_000 && $0.hasSilentFollowers },
         "followers that reach only the leader": { $0.splitsFollowers && $0.longestDisturbance > $0.electionTimeout },
+        "silent ones that do": {
+            $0.splitsFollowers && $0.hasSilentFollowers && $0.longestDisturbance > $0.electionTimeout
+        },
         "slow reads": { $0.disturbances == [.slowRead] && $0.longestDisturbance > $0.electionTimeout },
     ]
 

@@ -74,7 +74,9 @@ struct LastingConditions {
         // election timeouts, which the syncs of a new segment would exceed.
         let outwaitsSilence = !hasQuickLeader && synchronization + longestDisturbance < 5 * electionTimeout
         // Among five, a slow successor rightly gives way to a quick member if a silent one might complete that one's quorum.
-        hasSilentFollowers = outwaitsSilence && (members == 3 || !sparesQuorum) && random.one(in: 3)
+        // And no leader gives way for its `db` to followers that do not report theirs.
+        hasSilentFollowers =
+            outwaitsSilence && (members == 3 || !sparesQuorum) && !(stallsLeader && sparesLog) && random.one(in: 3)
         // Without it, Raft lets a member that misses heartbeats depose any leader and outrun any candidate.
         hasPreVote = cutsLeader || hasSilentFollowers || random.one(in: 2)
         splitsFollowers = !stallsLeader && hasPreVote && disturbances.contains(.hiccup) && random.one(in: 2)

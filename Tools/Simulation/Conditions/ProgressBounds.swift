@@ -88,7 +88,8 @@ struct ProgressBounds {
             head + others + max(conditions.electionTimeout, 4 * (others + conditions.heartbeat)) + conditions.heartbeat
         let election = 4 * sync + 2 * roundTrip
         // Without a transfer the followers wait out their timeouts. The vote may be split twice.
-        let timeouts = conditions.cutsLeader ? 3 * (2 * conditions.electionTimeout + election) : 0
+        let timeouts =
+            conditions.cutsLeader || conditions.hasSilentFollowers ? 3 * (2 * conditions.electionTimeout + election) : 0
         return 2 * conditions.heartbeat + evidence + timeouts + election + 2 * smallWrite(backlog)
     }
 
