@@ -161,7 +161,8 @@ final class World {
     func activeSince(_ id: UInt64, on process: MemberProcess) -> Int64? {
         guard let number = numbers[id], let other = machines[number].process else { return nil }
         let own = process.machine.number
-        guard !network[own, number].isBlocked, !network[number, own].isBlocked else { return nil }
+        let isBlocked = network[own, number].isBlocked || network[number, own].isBlocked
+        guard !isBlocked || lasting?.hidesSplit == true else { return nil }
         // A run is shorter than the time for which a member must be connected to count as healthy.
         return process.machine.clockOffset + other.startedAt / 1_000 - Self.connectedBefore
     }

@@ -22,6 +22,8 @@ struct DiskSupervision {
     fileprivate var handover: (term: UInt64, tick: Int)?
     /// The term in which this leader is silent until its write has finished.
     fileprivate var silentTerm: UInt64?
+    /// The target of the transfer under way, if it owes a ``TransferProbe``.
+    fileprivate(set) var doubted: UInt64?
 }
 
 /// A leader gives way if its disk has failed, or is stalled while the disks of a quorum are not. Where all are slow, another leader
@@ -37,12 +39,13 @@ extension MemberCore {
     /// Whether no write has finished for an election timeout.
     var diskIsStalled: Bool { watchdog.isStalled }
 
-    /// Followers of etcd do not tell whom they reach. So this leader does as etcd's would: it sends nothing and counts no time, and
-    /// their pre-votes show whether they can do without it.
+    /// A transfer has failed, or the followers are etcd's, which do not tell whom they reach. So this leader does as etcd's would: it
+    /// sends nothing and counts no time, and their pre-votes show whether they can do without it.
     var leavesElectionToFollowers: Bool { diskSupervision.silentTerm == term }
 
     func superviseDisk() {
         if !diskIsStalled || diskHasFailed { diskSupervision.silentTerm = nil }
+        if raft.leadTransferee != diskSupervision.doubted { diskSupervision.doubted = nil }
         if diskIsStalled != diskSupervision.isStalled {
             diskSupervision.isStalled = diskIsStalled
             // A disk that has failed was already reported where it failed.
@@ -52,7 +55,7 @@ extension MemberCore {
             }
         }
         guard diskHasFailed || watchdog.isOutpaced else { return diskSupervision.handover = nil }
-        guard isLeader else { return }
+        guard isLeader, !leavesElectionToFollowers else { return }
         let followers = confState.voters.filter { $0 != settings.memberID }
         let successors = followers.filter { diskHasFailed || peerActiveSince($0) != nil && mayReplaceLeader($0) }
         guard !successors.isEmpty else {
@@ -73,20 +76,28 @@ extension MemberCore {
             mayReplaceLeader(better)
         else { return }
         output.diskNotices.append(.handingOverForDatabase(to: better))
-        raft.transferLeadership(to: better)
+        transfer(to: better)
+    }
+
+    /// A leader that must stop is better replaced by anybody, and one that is needed for every quorum votes in any case.
+    private func transfer(to voter: UInt64) {
+        let isDispensable = connectedVoters.nonzeroBitCount - 1 > confState.voters.count / 2
+        diskSupervision.doubted = isDispensable && !diskHasFailed ? voter : nil
+        raft.transferLeadership(to: voter)
     }
 
     /// Transfers leadership to the best of `successors`; within Raft's window it has even the entries that the leader could
     /// not write. If no follower was heard from since Raft's last quorum check, the next turn tries again. A leader that is still one
-    /// after an election timeout steps down.
+    /// after an election timeout falls silent, or steps down if its disk has failed.
     private func giveWay(to successors: [UInt64]) {
         if diskSupervision.handover?.term != term { diskSupervision.handover = (term, watchdog.ticks) }
         if let start = diskSupervision.handover?.tick, watchdog.ticks - start >= settings.electionTicks {
+            guard diskHasFailed else { return diskSupervision.silentTerm = term }
             raft.resign()
             output.diskNotices.append(.resigned)
         } else if raft.leadTransferee == 0, let best = bestFollower(where: successors.contains) {
             output.diskNotices.append(.handingOver(to: best))
-            raft.transferLeadership(to: best)
+            transfer(to: best)
         }
     }
 }

@@ -135,6 +135,7 @@ package final class MemberCore {
     private(set) var connectedVoters: UInt64 = 0
     var commitWatchdog: CommitWatchdog
     var diskSupervision = DiskSupervision()
+    private var transferProbe: TransferProbe?
     var output = Output()
     /// The size of the longer replies in this turn, in bytes.
     var replyBytes = 0
@@ -248,6 +249,17 @@ package final class MemberCore {
     /// A message from another member arrived.
     package func step(_ message: Message) {
         if message.type == .timeoutNow && diskHasFailed { return }
+        if let probe = TransferProbe(message, lastIndex: message.type == .timeoutNow ? raft.basicStatus.lastIndex : 0) {
+            transferProbe = probe
+            return output.messages += probe.requests(to: Array(confState.voters))
+        }
+        if let response = TransferProbe.response(to: message, term: term) { return output.messages.append(response) }
+        if message.type == .preVoteResponse,
+            let order = transferProbe?.take(
+                message, voters: Array(confState.voters), lastIndex: raft.basicStatus.lastIndex)
+        {
+            return step(order)
+        }
         if message.type == .timeoutNow { transferTerm = message.term + 1 }
         // Only the vote requests of a transfer have a context.
         if message.type == .vote && !message.context.isEmpty { transferTerm = message.term }
@@ -547,7 +559,10 @@ package final class MemberCore {
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {
             watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)
         }
-        if message.type == .timeoutNow { watchdog.awaitTransferee() }
+        if message.type == .timeoutNow {
+            watchdog.awaitTransferee()
+            if diskSupervision.doubted == message.to { TransferProbe.demand(in: &message) }
+        }
         if message.type == .snapshot { hold(message) } else { output.messages.append(message) }
     }
 

@@ -132,6 +132,22 @@ import Testing
         #expect(leaders.contains { members[$0].core.isLeader && first.core.leader == id(members[$0]) })
     }
 
+    /// The followers still take the link between them for connected.
+    @Test(arguments: [15, 25, 100])
+    func aLinkThatHasJustBrokenCostsNoLeader(ticksOfStall: Int) throws {
+        var trio = try Trio(seed: 7)
+        let first = try trio.elect()
+        for _ in 0..<3 { try trio.tick() }
+        let term = first.core.term
+        trio.cutLinks = [Set(trio.members.filter { $0 !== first }.map(id))]
+        first.diskStalls = true
+        first.put("a", "1")
+        for _ in 0..<ticksOfStall { try trio.tick() }
+        first.diskStalls = false
+        for _ in 0..<30 { try trio.tick() }
+        #expect(trio.members.allSatisfy { $0.core.leader == id(first) && $0.core.term == term })
+    }
+
     /// Members by their places, the leader first: whose disks stall, and whom the leader cannot reach.
     @Test(arguments: [(3, [0], [1]), (5, [1], [2, 3]), (5, [0], [1, 2, 3]), (5, [0, 1], [2])])
     func aLeaderThatCannotCommitLetsAHealthyQuorumGoOn(size: Int, stalled: [Int], unreachable: [Int]) throws {

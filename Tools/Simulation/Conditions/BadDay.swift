@@ -201,6 +201,10 @@ final class BadDay {
         if disturbance != .slowRead {
             progress.holdUp(for: length + (isLong ? 2 * conditions.heartbeat : 0))
         }
+        // The leader tries a transfer, and Raft takes no proposals until it gives that up.
+        if disturbance == .hiccup, conditions.hidesSplit, length >= conditions.electionTimeout - conditions.heartbeat {
+            progress.holdUp(for: length + conditions.electionTimeout)
+        }
         for machine in world.members {
             // They do not all come back in the same instant.
             let own = length - random.within(0...20_000)

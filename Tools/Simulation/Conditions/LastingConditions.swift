@@ -45,6 +45,8 @@ struct LastingConditions {
     let hasSilentFollowers: Bool
     /// Whether one half of the followers cannot reach the other, and hiccups strike only the leader between them.
     let splitsFollowers: Bool
+    /// Whether they never notice that, as they do not in the first seconds.
+    let hidesSplit: Bool
 
     init(seed: UInt64) {
         var random = SimulationRandom(seed: ~seed)
@@ -80,6 +82,7 @@ struct LastingConditions {
         // Without it, Raft lets a member that misses heartbeats depose any leader and outrun any candidate.
         hasPreVote = cutsLeader || hasSilentFollowers || random.one(in: 2)
         splitsFollowers = !stallsLeader && hasPreVote && disturbances.contains(.hiccup) && random.one(in: 2)
+        hidesSplit = splitsFollowers && random.one(in: 2)
         segmentSize = hasSilentFollowers ? 16 << 20 : hasShortSegments ? 64 << 10 : 2 << 20
     }
 
