@@ -258,7 +258,7 @@ import Testing
         #expect(target.core.isLeader && target.core.term == term + 1)
     }
 
-    @Test func aLeaderThatNobodyReplacesStepsDown() throws {
+    @Test func aLeaderThatNobodyReplacesIsSilentUntilItsWriteHasFinished() throws {
         var trio = try Trio(seed: 7)
         let first = try trio.elect()
         first.diskStalls = true
@@ -267,10 +267,7 @@ import Testing
         for _ in 0..<9 { try trio.tick() }
         trio.cut = Set(trio.members.map { id($0) }).subtracting([id(first)])
         for _ in 0..<11 { try trio.tick() }
-        #expect(!first.core.isLeader)
-        #expect(first.core.leader == 0)
         #expect(first.takeReply(request) == nil)
-        // It does not stand for election while it cannot write its vote.
         let term = first.core.term
         first.messages = []
         for _ in 0..<50 {
@@ -279,6 +276,10 @@ import Testing
         }
         #expect(first.core.term == term)
         #expect(first.messages.isEmpty)
+        // Then its quorum check finds that it is alone.
+        first.diskStalls = false
+        for _ in 0..<30 { try trio.tick() }
+        #expect(first.core.leader == 0)
     }
 
     /// The ticks that a commit of `db` takes on the leader and on the two followers, and who leads in the end.
