@@ -25,7 +25,7 @@ extension MemberLoop {
         switch message.type {
         case .readIndexResponse:
             guard let flight = message.entries.first.flatMap({ MemberCore.flight(ofReceipt: $0.data) }) else { break }
-            requests.land(flight, now: now)
+            requests.noteReceipt(of: flight, commit: message.index, core)
             return true
         case .readIndex where !core.takesProposals:
             // Without receipts a follower keeps its writes for the next leader, and this one has little to pass on.

@@ -43,8 +43,8 @@ struct RequestQueue {
     private var alarmTerm: UInt64?
 
     /// What is in flight, in the order of its numbers. A leader's flight lands when the `index` of its last entry is committed.
-    /// A follower's lands when the leader is known to have got it or a later one: only the link is its to keep short, and the
-    /// leader must see all that waits to serve it in order.
+    /// For a follower's that is the leader's commit index when it got the flight. So its window covers the link in both directions,
+    /// but not the leader's queue, which must see all that waits to serve it in order.
     private var flights: [(number: UInt64, index: UInt64, flight: ProposalQueue.Flight)] = []
     private var lastFlight: UInt64 = 0
     /// Where a leader's flights end that have landed and are not applied, and their bytes.
@@ -200,7 +200,7 @@ struct RequestQueue {
             forgetFlights()
         }
         noteWrites(core)
-        landCommitted(upTo: core.committedIndex, now: now)
+        landCommitted(core, now: now)
         // However a transfer ends, this member may be stopped or removed next.
         let isLastChance = isLastChance || wasTransferring && core.takesProposals
         wasTransferring = !core.takesProposals && (wasTransferring || core.isLeader)
@@ -249,22 +249,31 @@ struct RequestQueue {
     }
 
     /// The followers' clients must not wait for this leader's disk or store.
-    private mutating func landCommitted(upTo index: UInt64, now: Int64) {
-        let count = flights.prefix { $0.index <= index }.count
+    private mutating func landCommitted(_ core: MemberCore, now: Int64) {
+        let count = flights.prefix { $0.index <= core.committedIndex }.count
         for position in 0..<count {
             let (_, end, flight) = flights[position]
             queue.land(flight, now: now)
+            guard core.isLeader else { continue }
             unappliedEnds.append((end, flight.bytes.wrappedSum()))
             queue.unapplied += flight.bytes.wrappedSum()
         }
         flights.removeFirst(count)
     }
 
+    /// The leader has got the flights up to `number`, and had then committed the entries up to `commit`.
+    mutating func noteReceipt(of number: UInt64, commit: UInt64, _ core: MemberCore) {
+        guard !core.isLeader, number <= lastFlight else { return }
+        for place in flights.indices where flights[place].number <= number {
+            flights[place].index = min(flights[place].index, commit)
+        }
+    }
+
     /// What is in flight may be lost, and must not keep others waiting until it times out.
     mutating func forgetFlights() { land(lastFlight, now: nil) }
 
     /// The flight `number` is over, and so are all before it: they have arrived, or never will.
-    mutating func land(_ number: UInt64, now: Int64?) {
+    private mutating func land(_ number: UInt64, now: Int64?) {
         guard number <= lastFlight else { return }
         let count = flights.prefix { $0.number <= number }.count
         for position in 0..<count { queue.land(flights[position].flight, now: position == count - 1 ? now : nil) }
