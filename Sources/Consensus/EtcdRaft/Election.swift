@@ -125,9 +125,10 @@ extension Replica {
         "\(message.from.hex) [logterm: \(message.logTerm), index: \(message.index)]"
     }
 
-    /// Whether a vote request is ignored because this member still hears from a leader (Raft thesis, section 4.2.3).
+    /// Whether a vote request is ignored because this member still hears from a leader (Raft thesis, section 4.2.3). One from that
+    /// leader shows that it has stepped down.
     func protectsLeader(against message: Message) -> Bool {
-        guard message.context != Campaign.transferContext else { return false }
+        guard message.context != Campaign.transferContext, message.from != leader else { return false }
         guard settings.checkQuorum && leader != 0 && electionElapsed < settings.electionTicks else { return false }
         note(
             .info,
