@@ -5,7 +5,9 @@ import EtcdRaftMessages
 package enum DiskNotice: Equatable, Sendable {
     /// No write has finished for this many milliseconds.
     case stalled(milliseconds: Int64)
-    /// The leader transfers its leadership because of its own disk.
+    /// The leader lets its followers elect another, because its disk is stalled.
+    case standingAside
+    /// The leader transfers its leadership because its disk has failed.
     case handingOver(to: UInt64)
     /// The same because a commit of its `db` does not finish.
     case handingOverForDatabase(to: UInt64)
@@ -18,12 +20,9 @@ package enum DiskNotice: Equatable, Sendable {
 /// What a member has done about its disk.
 struct DiskSupervision {
     fileprivate var isStalled = false
-    /// The term in which this leader began a leadership transfer, and the tick.
+    fileprivate var standsAside = false
+    /// The term in which this leader began a leadership transfer for its failed disk, and the tick.
     fileprivate var handover: (term: UInt64, tick: Int)?
-    /// The term in which this leader is silent until its write has finished.
-    fileprivate var silentTerm: UInt64?
-    /// The target of the transfer under way, if it owes a ``TransferProbe``.
-    fileprivate(set) var doubted: UInt64?
 }
 
 /// A leader gives way if its disk has failed, or is stalled while the disks of a quorum are not. Where all are slow, another leader
@@ -39,13 +38,11 @@ extension MemberCore {
     /// Whether no write has finished for an election timeout.
     var diskIsStalled: Bool { watchdog.isStalled }
 
-    /// A transfer has failed, or the followers are etcd's, which do not tell whom they reach. So this leader does as etcd's would: it
-    /// sends nothing and counts no time, and their pre-votes show whether they can do without it.
-    var leavesElectionToFollowers: Bool { diskSupervision.silentTerm == term }
+    /// Whether this leader leaves it to its followers to elect another, until its write has finished. Like a stalled leader of etcd it
+    /// sends no entries and counts no time. A transfer would skip their pre-votes, the only proof that they can do without it.
+    var standsAside: Bool { diskSupervision.standsAside }
 
     func superviseDisk() {
-        if !diskIsStalled || diskHasFailed { diskSupervision.silentTerm = nil }
-        if raft.leadTransferee != diskSupervision.doubted { diskSupervision.doubted = nil }
         if diskIsStalled != diskSupervision.isStalled {
             diskSupervision.isStalled = diskIsStalled
             // A disk that has failed was already reported where it failed.
@@ -54,15 +51,22 @@ extension MemberCore {
                     diskIsStalled ? .stalled(milliseconds: settings.electionMilliseconds) : .answering)
             }
         }
-        guard diskHasFailed || watchdog.isOutpaced else { return diskSupervision.handover = nil }
-        guard isLeader, !leavesElectionToFollowers else { return }
-        let followers = confState.voters.filter { $0 != settings.memberID }
-        let successors = followers.filter { diskHasFailed || peerActiveSince($0) != nil && mayReplaceLeader($0) }
-        guard !successors.isEmpty else {
-            if followers.contains(where: { standstill.reach[$0] == nil }) { diskSupervision.silentTerm = term }
-            return
+        let standsAside = watchdog.isOutpaced && isLeader && !diskHasFailed && isReplaceable
+        if exchange(&diskSupervision.standsAside, with: standsAside) != standsAside, isLeader {
+            if standsAside { output.diskNotices.append(.standingAside) }
+            raft.beat()
         }
-        giveWay(to: successors)
+        if diskHasFailed, isLeader, confState.voters.count > 1 { handOverOrResign() }
+    }
+
+    private var isReplaceable: Bool {
+        confState.voters.contains { $0 != settings.memberID && peerActiveSince($0) != nil && mayReplaceLeader($0) }
+    }
+
+    /// Takes the place of a heartbeat, so that followers need not wait an election timeout more. A member of etcd would take it for one.
+    func sendStandingAside(to follower: UInt64) {
+        guard standstill.reach[follower] != nil else { return }
+        output.messages.append(Message(type: .heartbeat, to: follower, from: leader, term: term, reject: true))
     }
 
     /// To be called in each tick. A leader whose `db` alone is stalled serves until its memory is full, so it does not step down if
@@ -76,28 +80,25 @@ extension MemberCore {
             mayReplaceLeader(better)
         else { return }
         output.diskNotices.append(.handingOverForDatabase(to: better))
-        transfer(to: better)
+        raft.transferLeadership(to: better)
     }
 
-    /// A leader that must stop is better replaced by anybody, and one that is needed for every quorum votes in any case.
-    private func transfer(to voter: UInt64) {
-        let isDispensable = connectedVoters.nonzeroBitCount - 1 > confState.voters.count / 2
-        diskSupervision.doubted = isDispensable && !diskHasFailed ? voter : nil
-        raft.transferLeadership(to: voter)
-    }
-
-    /// Transfers leadership to the best of `successors`; within Raft's window it has even the entries that the leader could
+    /// Transfers leadership to the best follower; within Raft's window it has even the entries that the leader could
     /// not write. If no follower was heard from since Raft's last quorum check, the next turn tries again. A leader that is still one
-    /// after an election timeout falls silent, or steps down if its disk has failed.
-    private func giveWay(to successors: [UInt64]) {
+    /// after an election timeout steps down.
+    private func handOverOrResign() {
         if diskSupervision.handover?.term != term { diskSupervision.handover = (term, watchdog.ticks) }
         if let start = diskSupervision.handover?.tick, watchdog.ticks - start >= settings.electionTicks {
-            guard diskHasFailed else { return diskSupervision.silentTerm = term }
             raft.resign()
             output.diskNotices.append(.resigned)
-        } else if raft.leadTransferee == 0, let best = bestFollower(where: successors.contains) {
+        } else if raft.leadTransferee == 0, let best = bestFollower {
             output.diskNotices.append(.handingOver(to: best))
-            transfer(to: best)
+            raft.transferLeadership(to: best)
         }
     }
+}
+
+extension Message {
+    /// Whether its sender stands aside. Raft does not use this field of a heartbeat, here or in etcd.
+    var isStandingAside: Bool { type == .heartbeat && reject }
 }

@@ -35,10 +35,6 @@ struct DiskWatchdog {
     /// Elections and quorum checks wait for the disks of others for at most this many election timeouts; slower ones serve no request anyway.
     static let maximumElectionDelay = 5
 
-    /// For so many election timeouts after a transfer, a stall must last twice as long, by when etcd too has lost its leader.
-    /// Otherwise short stalls of all disks would pass leadership around, and each new leader begins the leases anew.
-    private static let settlingTime = 60
-
     private let electionTicks: Int
     private(set) var ticks = 0
     private var outstanding: [Write] = []
@@ -53,9 +49,9 @@ struct DiskWatchdog {
     private var candidacies: [(term: UInt64, tick: Int)] = []
     /// Until which tick the target of a leadership transfer may be writing its vote.
     private var transferUntil = -1
-    private var settlesUntil = -1
     private(set) var hasFailed = false
-    /// Whether the disk is stalled, and has for as long not written what a quorum that is far quicker has committed.
+    /// Whether the disk is stalled, and has for as long not written what a quorum that is far quicker has committed. It stays so until
+    /// a write finishes.
     private(set) var isOutpaced = false
 
     init(electionTicks: Int) {
@@ -144,9 +140,6 @@ struct DiskWatchdog {
     /// would cost both the election.
     mutating func awaitTransferee() { transferUntil = ticks + writeTicks }
 
-    /// This member has become the leader by a transfer.
-    mutating func tookOver() { settlesUntil = ticks + Self.settlingTime * electionTicks }
-
     var awaitsTransferee: Bool { ticks <= transferUntil }
 
     /// A heartbeat interval has passed. Returns whether it went into waiting for a disk, and so does not count toward an election:
@@ -167,8 +160,7 @@ struct DiskWatchdog {
             }
         }
         let quorumTicks = max(lastCommit, nextCommit) + 1
-        let stallTicks = ticks <= settlesUntil ? 2 * electionTicks : electionTicks
-        isOutpaced = min(lead, silence) >= max(stallTicks, Self.outpacedFactor * quorumTicks)
+        if min(lead, silence) >= max(electionTicks, Self.outpacedFactor * quorumTicks) { isOutpaced = true }
         return hasFailed || !outstanding.isEmpty || ticks <= election.until
     }
 }

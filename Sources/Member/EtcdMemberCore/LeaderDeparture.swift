@@ -1,4 +1,4 @@
-/// Shortens the wait for an election when the leader's process has exited.
+/// Shortens the wait for an election when the leader's process has exited, or it stands aside.
 extension MemberCore {
     /// Messages from `member` have arrived.
     package func heard(from member: UInt64, now: Int64) {
@@ -13,7 +13,7 @@ extension MemberCore {
         return true
     }
 
-    /// The process of the leader `peer` has exited. The election timeout counts as over, and only the random delay
+    /// The leader `peer` leads no more. The election timeout counts as over, and only the random delay
     /// remains that keeps members from campaigning at the same time. Raft stays safe if this is wrong: members that
     /// hear the leader refuse their vote.
     func leaderIsGone(_ peer: UInt64) {

@@ -53,13 +53,11 @@ extension MemberCore {
         }
     }
 
-    var bestFollower: UInt64? { bestFollower { _ in true } }
-
     /// Of the voters that this leader has heard from recently, one that has what is committed, then the best connected, then that with
     /// the longest log; nil if there is none. An unfit one is the last choice.
-    func bestFollower(where isWanted: (UInt64) -> Bool) -> UInt64? {
+    var bestFollower: UInt64? {
         let candidates = raft.status.progress.filter { id, progress in
-            id != settings.memberID && !progress.isLearner && progress.recentlyActive && isWanted(id)
+            id != settings.memberID && !progress.isLearner && progress.recentlyActive
         }
         let fit = candidates.filter { !unfit.contains($0.key) }
         return (fit.isEmpty ? candidates : fit).map { id, progress in
@@ -67,10 +65,9 @@ extension MemberCore {
         }.max(by: <)?.3
     }
 
-    /// Whether `voter` says that it is connected to a quorum without this leader, or to all that this leader is. Otherwise only this leader's vote
+    /// Whether `voter` is connected to a quorum without this leader, or to all that this leader is. Otherwise only this leader's vote
     /// would elect it, and those who reach only this leader would be left without one for good.
     func mayReplaceLeader(_ voter: UInt64) -> Bool {
-        guard standstill.reach[voter] != nil else { return false }
         let others = reach(of: voter) & Standstill.bits(of: confState.voters) { $0 != settings.memberID }
         return others.nonzeroBitCount > confState.voters.count / 2 || reach(of: voter) == connectedVoters
     }

@@ -135,7 +135,6 @@ package final class MemberCore {
     private(set) var connectedVoters: UInt64 = 0
     var commitWatchdog: CommitWatchdog
     var diskSupervision = DiskSupervision()
-    private var transferProbe: TransferProbe?
     var output = Output()
     /// The size of the longer replies in this turn, in bytes.
     var replyBytes = 0
@@ -195,8 +194,8 @@ package final class MemberCore {
     /// Whether a leadership transfer began the current term.
     package var isTransferTerm: Bool { transferTerm == term }
 
-    /// Whether Raft accepts proposals now.
-    var takesProposals: Bool { leader != 0 && (!isLeader || raft.leadTransferee == 0) }
+    /// Whether proposals can go to Raft now. Otherwise they wait for the next leader.
+    var takesProposals: Bool { leader != 0 && (!isLeader || raft.leadTransferee == 0 && !standsAside) }
 
     /// Proposes requests now or not at all.
     func tryPropose(_ data: [[UInt8]]) -> Bool {
@@ -225,8 +224,7 @@ package final class MemberCore {
         standstill.tick(watchdog.ticks, raft.status, isWriting: watchdog.isWriting)
         if isLeader {
             // Followers of etcd answer no heartbeat while they sync.
-            let excusesSilence =
-                leavesElectionToFollowers || watchdog.isInSlowWrite(peerWrites, voters: confState.voters.count)
+            let excusesSilence = standsAside || watchdog.isInSlowWrite(peerWrites, voters: confState.voters.count)
             if excusesSilence || watchdog.awaitsTransferee { raft.beat() } else { raft.tick() }
         } else if !awaitsDisks {
             raft.tick()
@@ -248,18 +246,11 @@ package final class MemberCore {
 
     /// A message from another member arrived.
     package func step(_ message: Message) {
+        if message.isStandingAside {
+            if message.term == term { leaderIsGone(message.from) }
+            return
+        }
         if message.type == .timeoutNow && diskHasFailed { return }
-        if let probe = TransferProbe(message, lastIndex: message.type == .timeoutNow ? raft.basicStatus.lastIndex : 0) {
-            transferProbe = probe
-            return output.messages += probe.requests(to: Array(confState.voters))
-        }
-        if let response = TransferProbe.response(to: message, term: term) { return output.messages.append(response) }
-        if message.type == .preVoteResponse,
-            let order = transferProbe?.take(
-                message, voters: Array(confState.voters), lastIndex: raft.basicStatus.lastIndex)
-        {
-            return step(order)
-        }
         if message.type == .timeoutNow { transferTerm = message.term + 1 }
         // Only the vote requests of a transfer have a context.
         if message.type == .vote && !message.context.isEmpty { transferTerm = message.term }
@@ -533,14 +524,14 @@ package final class MemberCore {
         followedSince = now
         hasNewLeader = true
         unfit.formIntersection([settings.memberID])
-        if isLeader, isTransferTerm { watchdog.tookOver() }
         if isLeader { electedAt = now } else { peerWrites = PeerWrites(start: watchdog.ticks) }
         membershipChanges.noteLeaderLost()
         reads.askAgain()
     }
 
     private func send(_ message: Message) {
-        let isSilent = leavesElectionToFollowers || diskIsStalled && standstill.isReached(committed: committedIndex)
+        if standsAside, message.type == .heartbeat { return sendStandingAside(to: message.to) }
+        let isSilent = standsAside || diskIsStalled && standstill.isReached(committed: committedIndex)
         if isSilent, message.type == .heartbeat || message.type == .append { return }
         var message = message
         // Raft does not use these fields, here or in etcd. A follower answers what it does not need with its commit index, which
@@ -559,10 +550,7 @@ package final class MemberCore {
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {
             watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)
         }
-        if message.type == .timeoutNow {
-            watchdog.awaitTransferee()
-            if diskSupervision.doubted == message.to { TransferProbe.demand(in: &message) }
-        }
+        if message.type == .timeoutNow { watchdog.awaitTransferee() }
         if message.type == .snapshot { hold(message) } else { output.messages.append(message) }
     }
 

@@ -283,8 +283,12 @@ import Testing
         try member.stop()
         let forced = try SimulatedMember(
             name: "b", cluster: Self.cluster, disk: member.disk, arguments: ["--force-new-cluster"])
+        // Its former peers may shut it out, while it replays their addition or just after.
+        forced.take(.removedByPeers)
         try forced.elect()
-        #expect(forced.core.isLeader)
+        forced.take(.removedByPeers)
+        try forced.settle()
+        #expect(forced.core.isLeader && !forced.stopsAsRemoved)
         #expect(forced.core.confState.voters == [forced.core.settings.memberID])
         #expect(forced.core.applier.cluster.sortedMembers.map(\.name) == ["b"])
         #expect(forced.core.applier.cluster.removed.count == 2)

@@ -10,19 +10,23 @@ import Testing
     private func id(_ member: SimulatedMember) -> UInt64 { member.core.settings.memberID }
 
     @Test(arguments: [1, 2, 3] as [UInt64])
-    func aLeaderWhoseDiskStallsHandsOverAfterAnElectionTimeout(seed: UInt64) throws {
+    func aLeaderWhoseDiskStallsIsReplacedAsSoonAsEtcdsWouldBe(seed: UInt64) throws {
         let trio = try Trio(seed: seed)
         let first = try trio.elect()
         first.diskStalls = true
         let request = first.put("a", "1")
         try trio.settle()
         let start = first.now
-        while first.core.isLeader && first.now - start < 2_000 { try trio.tick() }
-        #expect(first.now - start <= first.core.settings.electionMilliseconds)
+        while !first.core.standsAside && first.now - start < 5_000 { try trio.tick() }
+        #expect(first.now - start == first.core.settings.electionMilliseconds)
+        let waiting = trio.members.map { ($0, $0.put("waits", "1")) }
+        while first.core.isLeader && first.now - start < 5_000 { try trio.tick() }
+        #expect(first.now - start <= 2 * first.core.settings.electionMilliseconds)
         let second = try trio.elect()
-        #expect(first.diskNotices == [.stalled(milliseconds: 1000), .handingOver(to: id(second))])
+        #expect(first.diskNotices == [.stalled(milliseconds: 1000), .standingAside])
+        for (member, request) in waiting where member !== first { #expect(member.takeReply(request) != nil) }
         // The others have what it could not write; it has acknowledged nothing.
-        #expect(try second.contents() == ["a": "1"])
+        #expect(try second.contents() == ["a": "1", "waits": "1"])
         #expect(first.takeReply(request) == nil)
         let next = second.put("b", "1")
         try trio.settle()
@@ -34,7 +38,7 @@ import Testing
         first.diskStalls = false
         for _ in 0..<3 { try trio.tick() }
         #expect(first.diskNotices.last == .answering)
-        #expect(try first.contents() == ["a": "1", "b": "1"])
+        #expect(try first.contents() == ["a": "1", "b": "1", "waits": "1"])
         #expect(first.takeReply(request) != nil)
         #expect(!first.core.isLeader)
     }
@@ -66,7 +70,7 @@ import Testing
         first.put("a", "1")
         try trio.settle()
         first.take(.renewals([Renewal(lease: 7, caller: nil, reply: .client(origin: 0, ticket: 1))]))
-        for _ in 0..<15 { try trio.tick() }
+        for _ in 0..<25 { try trio.tick() }
         let asked = first.errands.compactMap { errand -> UInt64? in
             if case .ask(let member, .leases, _) = errand.work { member.id } else { nil }
         }
@@ -110,10 +114,10 @@ import Testing
 
     /// Members by their places, the leader first: the links between followers that are down, and who may lead after its stall.
     @Test(arguments: [
-        (3, [[1, 2]], [0]), (5, [[1, 3], [1, 4], [2, 3], [2, 4]], [0]), (5, [[3, 4], [2, 4]], [1]),
-        (5, [[1, 2], [1, 3]], [4]), (5, [[1, 4], [2, 4], [3, 4]], [1, 2, 3]),
+        (3, [[1, 2]], [0]), (5, [[1, 3], [1, 4], [2, 3], [2, 4]], [0]), (5, [[3, 4], [2, 4]], [1, 2, 3]),
+        (5, [[1, 2], [1, 3]], [2, 3, 4]), (5, [[1, 4], [2, 4], [3, 4]], [1, 2, 3]),
     ])
-    func leadershipMovesOnlyToAVoterThatTheOthersReach(size: Int, down: [[Int]], leaders: [Int]) throws {
+    func leadershipMovesOnlyToAVoterThatAQuorumReaches(size: Int, down: [[Int]], leaders: [Int]) throws {
         var trio = try Trio(seed: 7, names: (0..<size).map { "m\($0)" })
         let first = try trio.elect()
         let members = [first] + trio.members.filter { $0 !== first }
@@ -258,7 +262,7 @@ import Testing
         #expect(target.core.isLeader && target.core.term == term + 1)
     }
 
-    @Test func aLeaderThatNobodyReplacesIsSilentUntilItsWriteHasFinished() throws {
+    @Test func aLeaderThatNobodyReplacesStandsAsideUntilItsWriteHasFinished() throws {
         var trio = try Trio(seed: 7)
         let first = try trio.elect()
         first.diskStalls = true
@@ -275,7 +279,7 @@ import Testing
             try first.settle()
         }
         #expect(first.core.term == term)
-        #expect(first.messages.isEmpty)
+        #expect(first.messages.allSatisfy { $0.isStandingAside })
         // Then its quorum check finds that it is alone.
         first.diskStalls = false
         for _ in 0..<30 { try trio.tick() }

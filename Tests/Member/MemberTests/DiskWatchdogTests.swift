@@ -47,16 +47,6 @@ import Testing
         #expect(firstOutpaced(ownSync: 1_000, quorumSync: 0, phase: 0) == 10)
     }
 
-    @Test(arguments: [(0, 20), (500, 20), (600, 10)])
-    func soonAfterATransferAStallMustLastTwiceAsLong(ticksSince: Int, stallTicks: Int) {
-        var watchdog = DiskWatchdog(electionTicks: 10)
-        watchdog.tookOver()
-        for _ in 0..<ticksSince { _ = watchdog.tick(committed: 0) }
-        watchdog.ordered(append(1), now: 0)
-        while !watchdog.isOutpaced, watchdog.ticks < 1_000 { _ = watchdog.tick(committed: 1) }
-        #expect(watchdog.ticks == ticksSince + stallTicks)
-    }
-
     @Test(arguments: [5, 40, 300])
     func aStallThatAllSharedDoesNotExcuseTheDiskThatStays(sharedTicks: Int) {
         var watchdog = DiskWatchdog(electionTicks: 10)

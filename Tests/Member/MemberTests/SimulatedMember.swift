@@ -28,6 +28,7 @@ final class SimulatedMember {
     let configuration: MemberConfiguration
     private(set) var opened: OpenedMember
     private(set) var loop: MemberLoop
+    private(set) var stopsAsRemoved = false
     private(set) var work: BackendWork
     /// Milliseconds on the clock of the test.
     var now: Int64 = 1_000
@@ -150,6 +151,7 @@ final class SimulatedMember {
         answers += orders.answers.byOrigin.joined()
         answeredReads += orders.reads
         errands += orders.errands
+        if orders.stopsAsRemoved { stopsAsRemoved = true }
         note(orders.applied)
         for body in orders.callbacks { body() }
         if orders.becomesReady { firstContents = (try? contents()) ?? [:] }

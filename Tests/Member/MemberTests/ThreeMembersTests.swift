@@ -139,6 +139,49 @@ import Testing
         #expect(ticks <= first.core.settings.electionTicks)
     }
 
+    /// A member that returns may hear of a leader that has just stepped down for want of it.
+    @Test func aFormerLeaderIsNotProtectedFromItsOwnCandidacy() throws {
+        var trio = try Trio(seed: 21)
+        let first = try trio.elect()
+        let (term, follower) = (first.core.term, try #require(trio.follower))
+        trio.cut = Set(trio.members.filter { $0 !== first && $0 !== follower }.map(\.core.settings.memberID))
+        first.core.raft.resign()
+        first.core.campaign()
+        try trio.settle()
+        #expect(first.core.isLeader && first.core.term == term + 1)
+    }
+
+    /// Its small writes would wait for all of its large ones that are on their way back.
+    @Test func aFollowersWindowOpensOnlyWhenItHasWhatIsCommitted() throws {
+        let trio = try Trio(seed: 21)
+        let leader = try trio.elect()
+        let follower = try #require(trio.follower)
+        let id = follower.core.settings.memberID
+        follower.loop.pace.minimumWindow = 1_000
+        follower.loop.requests = RequestQueue(pace: follower.loop.pace)
+        for key in 0..<300 as Range<UInt32> {
+            _ = follower.request(.put, Requests.put("\(key)", String(repeating: "v", count: 900)), ticket: key)
+        }
+        // Its proposals and the receipts get through, but no entry reaches it.
+        let before = leader.core.committedIndex
+        for _ in 0..<10 {
+            try follower.settle()
+            leader.take(.messages(exchange(&follower.messages, with: [])))
+            for _ in 0..<5 {
+                for member in trio.members where member !== follower {
+                    try member.settle()
+                    for message in exchange(&member.messages, with: [])
+                    where message.to != id || message.type != .append {
+                        trio.members.first { $0.core.settings.memberID == message.to }?.take(.messages([message]))
+                    }
+                }
+            }
+        }
+        #expect((1...100).contains(leader.core.committedIndex - before))
+        for _ in 0..<5 { try trio.tick() }
+        #expect(follower.answers.count == 300)
+    }
+
     /// Distant members learn of it late. Were that time taken from their random delays, they would campaign together.
     @Test(arguments: 1...10 as ClosedRange<UInt64>)
     func theRandomDelayDoesNotDependOnWhenTheEndIsNoticed(seed: UInt64) throws {

@@ -201,10 +201,8 @@ final class BadDay {
         if disturbance != .slowRead {
             progress.holdUp(for: length + (isLong ? 2 * conditions.heartbeat : 0))
         }
-        // The leader tries a transfer, and Raft takes no proposals until it gives that up.
-        if disturbance == .hiccup, conditions.hidesSplit, length >= conditions.electionTimeout - conditions.heartbeat {
-            progress.holdUp(for: length + conditions.electionTimeout)
-        }
+        // The leader stands aside, and its followers learn that it is back by its next heartbeat.
+        if disturbance == .hiccup, conditions.hidesSplit { progress.holdUp(for: length + conditions.roundTrip / 2) }
         for machine in world.members {
             // They do not all come back in the same instant.
             let own = length - random.within(0...20_000)

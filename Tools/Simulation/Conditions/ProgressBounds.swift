@@ -87,9 +87,10 @@ struct ProgressBounds {
         let evidence =
             head + others + max(conditions.electionTimeout, 4 * (others + conditions.heartbeat)) + conditions.heartbeat
         let election = 4 * sync + 2 * roundTrip
-        // Without a transfer the followers wait out their timeouts. The vote may be split twice.
-        let timeouts =
-            conditions.cutsLeader || conditions.hasSilentFollowers ? 3 * (2 * conditions.electionTimeout + election) : 0
+        // The followers wait out their random delays, and first an election timeout if they are not told. The vote may be split twice.
+        let isUntold = conditions.cutsLeader || conditions.hasSilentFollowers
+        let delays = (isUntold ? 6 : 5) * conditions.electionTimeout + 3 * election
+        let timeouts = conditions.sparesLog && !isUntold ? 0 : delays
         return 2 * conditions.heartbeat + evidence + timeouts + election + 2 * smallWrite(backlog)
     }
 

@@ -22,7 +22,7 @@ package struct LeaderAbsence {
         self.electionMilliseconds = electionMilliseconds
     }
 
-    /// - Parameter leaderEnded: whether the leader was just forgotten because its process has ended.
+    /// - Parameter leaderEnded: whether the leader was just forgotten because its process has ended, or it stands aside.
     mutating func note(hasLeader: Bool, leaderEnded: Bool = false, now: Int64) {
         if hasLeader {
             (since, failoverEnd) = (nil, .min)

@@ -168,7 +168,8 @@ package final class MemberLoop {
         case .connected(let peer): core.reportUnreachable(peer)
         case .snapshotReported(let peer, let succeeded): core.finishSnapshot(to: peer, succeeded: succeeded)
         case .versions(let servers): versions.take(servers, core, now: now)
-        case .removedByPeers: perform(.membership(.removed))
+        // Nobody can remove the only voter. Those who say so are the peers that `--force-new-cluster` has left behind.
+        case .removedByPeers: if !core.isOnlyVoter { perform(.membership(.removed)) }
         case .decided(let decision): follow(decision)
         case .snapshotCompared(let finding): core.finishSnapshotComparison(finding)
         }
@@ -198,7 +199,9 @@ package final class MemberLoop {
     // MARK: A turn
 
     package func receive(_ message: Message) {
+        let losesLeader = message.isStandingAside && message.from == core.leader
         if !takeForProposals(message), core.snapshotIntake.passes(message) { core.step(message) }
+        if losesLeader { leaderAbsence.note(hasLeader: core.leader != 0, leaderEnded: true, now: now) }
     }
 
     /// Runs everything that is due. The result is work for peers and for the log's disk, so it is carried out first.

@@ -68,8 +68,8 @@ final class ConditionLog {
     private static func text(_ cause: ConditionChanges.Cause) -> String {
         switch cause {
         case .processEnded: "the leader's process has exited"
-        case .silence: "nothing was heard from the leader for an election timeout"
-        case .steppedDown: "this member stepped down: it lost contact with a quorum, or its disk stalled"
+        case .silence: "nothing was heard from the leader for an election timeout, or its disk has stalled"
+        case .steppedDown: "this member stepped down: it lost contact with a quorum, or its disk failed"
         case .election: "an election has begun"
         }
     }

@@ -167,6 +167,8 @@ extension MemberThread {
             logger.warning(
                 "the disk of the write-ahead log is stalled",
                 metadata: ["local-member-id": localID, "waited": .string("\(milliseconds)ms")])
+        case .standingAside:
+            logger.warning("handing over leadership since \(reason)", metadata: ["local-member-id": localID])
         case .handingOver(let target), .handingOverForDatabase(let target):
             logger.warning(
                 "handing over leadership since \(reason)",
