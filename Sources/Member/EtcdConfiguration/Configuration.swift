@@ -245,11 +245,13 @@ package struct MemberConfiguration: Sendable {
     private static func maximumClusterVersion(_ settings: Settings) -> ClusterVersion {
         let text = settings.text("max-cluster-version")
         guard !text.isEmpty else { return .server }
-        if let version = ClusterVersion(text, isLenient: true), version >= .oldestTarget {
-            return min(version, .server)
+        // A higher one would hold nothing, and is likely a slip such as 3.50.
+        if let version = ClusterVersion(text, isLenient: true), version >= .oldestTarget, version <= .server {
+            return version
         }
         settings.note(
-            "--max-cluster-version must be a version from \(ClusterVersion.oldestTarget.series) on, such as 3.5")
+            "--max-cluster-version must be a version from \(ClusterVersion.oldestTarget.series) to \(ClusterVersion.server.series), such as 3.5"
+        )
         return .server
     }
 

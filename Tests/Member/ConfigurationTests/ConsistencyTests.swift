@@ -52,6 +52,7 @@ import Testing
 
     @Test(
         arguments: [
+            (["--max-cluster-version=3.50"], "--max-cluster-version must be a version from 3.4 to 3.7, such as 3.5"),
             (["--compact-hash-check-time=0s"], "--compact-hash-check-time must be >0 (set to 0s)"),
             (
                 ["--feature-gates=Nonsense=true"],
