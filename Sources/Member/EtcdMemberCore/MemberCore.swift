@@ -130,6 +130,9 @@ package final class MemberCore {
     var handovers: [LeadershipHandover] = []
     var watchdog: DiskWatchdog
     var peerWrites = PeerWrites()
+    /// The longest that an entry had waited when it left this leader's queue, in milliseconds, by heartbeat interval. Heartbeats
+    /// carry it, so that followers can tell a write that waits its turn from one that is lost.
+    var queueWait = (last: Int64(0), present: Int64(0))
     private(set) var standstill: Standstill
     /// As of the last tick; see ``Standstill/reach``.
     private(set) var connectedVoters: UInt64 = 0
@@ -215,6 +218,7 @@ package final class MemberCore {
 
     /// One heartbeat interval has passed.
     package func tick() {
+        queueWait = (queueWait.present, 0)
         let awaitsDisks = watchdog.tick(
             committed: committedIndex,
             isQuorumWriting: 2 * peerWrites.freeVoters(tick: watchdog.ticks) <= confState.voters.count)
@@ -541,6 +545,7 @@ package final class MemberCore {
             message.context = history.record.lineage.encoded
             if message.type == .append { message.context += checksum(ofEntryAt: message.index) }
         }
+        if message.type == .heartbeat { message.index = UInt64(queueWait.last) }
         if message.type == .heartbeatResponse {
             (message.index, message.commit) = (commitWatchdog.durableIndex, digestedIndex)
             (message.logTerm, message.vote) = (connectedVoters, room)

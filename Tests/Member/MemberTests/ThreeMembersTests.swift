@@ -182,6 +182,43 @@ import Testing
         #expect(follower.answers.count == 300)
     }
 
+    /// It has the key of the flood, so it may not overtake. One that is lost still times out.
+    @Test(arguments: [false, true])
+    func aWriteBehindAnotherMembersFloodWaitsItsTurn(isLost: Bool) throws {
+        let trio = try Trio(seed: 21)
+        let (leader, other) = (try trio.elect(), try #require(trio.follower))
+        other.actsUnasked = true
+        leader.loop.pace.minimumWindow = 1_000
+        leader.loop.requests = RequestQueue(pace: leader.loop.pace)
+        // One entry at a time, and one in each heartbeat interval.
+        leader.loop.requests.allowance = 1
+        func exchangeOnce() throws {
+            for member in trio.members {
+                try member.settle()
+                for message in exchange(&member.messages, with: []) {
+                    trio.members.first { $0.core.settings.memberID == message.to }?.take(.messages([message]))
+                }
+            }
+        }
+        for ticket in 0..<150 as Range<UInt32> {
+            _ = leader.request(.put, Requests.put("a", String(repeating: "v", count: 900)), ticket: ticket)
+        }
+        try exchangeOnce()
+        let start = other.now
+        for member in trio.members { member.tick() }
+        try exchangeOnce()
+        _ = other.request(.put, Requests.put("a", "last"), ticket: 0)
+        other.turn()
+        if isLost { other.messages = [] }
+        for _ in 0..<1_000 where other.answers.isEmpty {
+            for member in trio.members { member.tick() }
+            try exchangeOnce()
+        }
+        #expect(other.now - start > 2 * other.core.settings.requestTimeout)
+        let reply = try #require(other.answers.first).reply
+        #expect(((try? reply.get()) == nil) == isLost)
+    }
+
     /// Distant members learn of it late. Were that time taken from their random delays, they would campaign together.
     @Test(arguments: 1...10 as ClosedRange<UInt64>)
     func theRandomDelayDoesNotDependOnWhenTheEndIsNoticed(seed: UInt64) throws {

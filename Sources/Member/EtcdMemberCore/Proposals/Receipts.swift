@@ -27,6 +27,8 @@ extension MemberLoop {
             guard let flight = message.entries.first.flatMap({ MemberCore.flight(ofReceipt: $0.data) }) else { break }
             requests.noteReceipt(of: flight, commit: message.index, core)
             return true
+        case .heartbeat where message.index > 0 && message.from == core.leader:
+            requests.noteServed(start: now - Int64(min(message.index, UInt64(Int32.max))), now: now)
         case .readIndex where !core.takesProposals:
             // Without receipts a follower keeps its writes for the next leader, and this one has little to pass on.
             return message.entries.first.flatMap { MemberCore.flight(ofReceipt: $0.data) } != nil

@@ -34,8 +34,8 @@ struct RequestQueue {
     private var proposed: [UInt64: Waiter] = [:]
     /// Those whose callers have given up since the last tick. One search of the queue serves them all.
     private var cancelled: Set<UInt64> = []
-    /// The earliest of those that were applied since the last tick.
-    private var earliestApplied: (start: Int64, at: Int64)?
+    /// The earliest request, of any member, that has had its turn since the last tick.
+    private var earliestServed: (start: Int64, at: Int64)?
     /// Requests that the quota refuses. They are answered once the cluster-wide NOSPACE alarm is raised: a client that
     /// asks for the alarms after its refusal finds it, as it does with etcd.
     private var refusedForSpace: [Waiter] = []
@@ -213,6 +213,11 @@ struct RequestQueue {
         let firstIndex = core.raft.basicStatus.lastIndex + 1
         let (data, isBusy) = (queue.batch.map(\.data), queue.isBusy)
         guard !core.isLeader || core.tryPropose(data) else { return }
+        if isBusy, core.isLeader, let deadline = queue.batch.map(\.deadline).min() {
+            let wait = now + core.settings.requestTimeout - deadline
+            core.queueWait.present = max(core.queueWait.present, wait)
+            noteServed(start: now - wait, now: now)
+        }
         queue.launch(now: now)
         var first = 0
         for flight in queue.launched {
@@ -295,7 +300,7 @@ struct RequestQueue {
             // One that has timed out with its leader, or for want of one, does not show that the log moves.
             let isApplied = if case .failure(let error) = outcome.reply { error.code != .unavailable } else { true }
             if let flight = waiter.flight { land(flight, now: isApplied ? now : nil) }
-            if isApplied, waiter.start <= earliestApplied?.start ?? .max { earliestApplied = (waiter.start, now) }
+            if isApplied { noteServed(start: waiter.start, now: now) }
             switch outcome.reply {
             case .message(let message), .whenCompacted(_, let message): waiter.answer(.success(message), &answers)
             case .failure(let error): waiter.answer(.failure(error), &answers)
@@ -326,9 +331,9 @@ struct RequestQueue {
     /// Fails the requests that have timed out, or were cancelled before Raft got them, and returns how many.
     ///
     /// The timeout is for a request that is lost or a log that stands still. One that only waits its turn is neither, so its time
-    /// begins anew whenever an earlier one is applied.
+    /// begins anew whenever an earlier one is applied, or leaves the leader's queue.
     mutating func expire(_ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers) -> Int {
-        if let (start, time) = earliestApplied.take() { postpone(from: start, to: time + core.settings.requestTimeout) }
+        if let (start, time) = earliestServed.take() { postpone(from: start, to: time + core.settings.requestTimeout) }
         if !cancelled.isEmpty {
             for id in queue.withdraw(exchange(&cancelled, with: [])) { proposed[id]?.deadline = now }
         }
@@ -343,6 +348,11 @@ struct RequestQueue {
             waiter.answer(.failure(core.timeoutError(ofRequestFrom: waiter.start)), &answers)
         }
         return expired.count
+    }
+
+    /// A request that began at `start` has had its turn.
+    mutating func noteServed(start: Int64, now: Int64) {
+        if start <= earliestServed?.start ?? .max { earliestServed = (start, now) }
     }
 
     private mutating func postpone(from start: Int64, to deadline: Int64) {
