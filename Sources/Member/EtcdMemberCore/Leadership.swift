@@ -6,6 +6,8 @@ struct LeadershipHandover {
     var token: UInt64
     var target: UInt64
     var deadline: Int64
+    /// The end of the log when the transfer began. The target's first entry follows it.
+    var lastIndex: UInt64
     var isAwaited: MemberRequest.IsAwaited?
 }
 
@@ -20,7 +22,10 @@ extension MemberCore {
         guard confState.voters.contains(target) else { throw .badLeaderTransferee }
         raft.transferLeadership(to: target)
         let deadline = now + settings.requestTimeout
-        handovers.append(LeadershipHandover(token: token, target: target, deadline: deadline, isAwaited: isAwaited))
+        handovers.append(
+            LeadershipHandover(
+                token: token, target: target, deadline: deadline, lastIndex: raft.basicStatus.lastIndex,
+                isAwaited: isAwaited))
     }
 
     /// The voter that can best lead when this member stops: of those that are fit, the target of a transfer under way, or else the one
@@ -39,6 +44,9 @@ extension MemberCore {
         let transferee = raft.leadTransferee
         handovers.removeAll { handover in
             if leader == handover.target {
+                // A successor serves nothing before its first commit, for which it may need a member that stops.
+                let isNeeded = unfit.contains(settings.memberID) && committedIndex <= handover.lastIndex
+                if isNeeded, now < handover.deadline { return false }
                 output.handovers.append((handover.token, nil))
                 return true
             }

@@ -219,6 +219,25 @@ import Testing
         #expect(((try? reply.get()) == nil) == isLost)
     }
 
+    @Test func aLeaderThatStopsBesideADeadMemberHelpsItsSuccessorCommit() throws {
+        var trio = try Trio(seed: 21)
+        let (first, next) = (try trio.elect(), try #require(trio.follower))
+        trio.cut = Set(trio.members.filter { $0 !== first && $0 !== next }.map(\.core.settings.memberID))
+        first.core.unfit.insert(first.core.settings.memberID)
+        try first.core.moveLeader(to: next.core.settings.memberID, token: 1, now: first.now)
+        for _ in 0..<20 where first.handovers.isEmpty {
+            for (from, to) in [(next, first), (first, next)] {
+                try from.settle()
+                guard first.handovers.isEmpty else { break }
+                for message in exchange(&from.messages, with: []) where message.to == to.core.settings.memberID {
+                    to.core.step(message)
+                }
+            }
+        }
+        try next.settle()
+        #expect(first.handovers.count == 1 && next.core.isLeader && next.core.hasAppliedInTerm)
+    }
+
     /// Distant members learn of it late. Were that time taken from their random delays, they would campaign together.
     @Test(arguments: 1...10 as ClosedRange<UInt64>)
     func theRandomDelayDoesNotDependOnWhenTheEndIsNoticed(seed: UInt64) throws {
