@@ -49,6 +49,8 @@ struct DiskWatchdog {
     private var candidacies: [(term: UInt64, tick: Int)] = []
     /// Until which tick the target of a leadership transfer may be writing its vote.
     private var transferUntil = -1
+    /// The last entry that was ordered, and the last tick at which it or another was on its way to this disk or a quorum's.
+    private var traffic = (index: UInt64(0), tick: 0)
     private(set) var hasFailed = false
     /// Whether the disk is stalled, and has for as long not written what a quorum that is far quicker has committed. It stays so until
     /// a write finishes.
@@ -85,6 +87,7 @@ struct DiskWatchdog {
     mutating func ordered(_ order: Message, now: Int64) {
         let before = filters.ordered.last
         guard filters.ordered.needsSync(order) else { return }
+        traffic.index = order.entries.last?.index ?? traffic.index
         let isVote = order.vote != 0 && filters.ordered.last != before
         outstanding.append(Write(orderedAt: (ticks, now), index: order.entries.last?.index, isVote: isVote))
     }
@@ -137,8 +140,8 @@ struct DiskWatchdog {
     private func bounded(_ ticks: Int?) -> Int { min(ticks ?? 0, Self.maximumElectionDelay * electionTicks) }
 
     /// This leader has told another member to campaign. If it gave the transfer up before that has written its vote, its next entry
-    /// would cost both the election.
-    mutating func awaitTransferee() { transferUntil = ticks + writeTicks }
+    /// would cost both the election. Writes wait meanwhile, so only disks that were slow just now are reason enough.
+    mutating func awaitTransferee() { if ticks - traffic.tick <= 1 { transferUntil = ticks + writeTicks } }
 
     var awaitsTransferee: Bool { ticks <= transferUntil }
 
@@ -146,6 +149,7 @@ struct DiskWatchdog {
     /// a member whose writes are not done could not write its vote either.
     mutating func tick(committed: UInt64, isQuorumWriting: Bool = true) -> Bool {
         ticks += 1
+        if isWriting || committed < traffic.index { traffic.tick = ticks }
         // How long the oldest committed write has been so, and how long the quorum takes by the newest evidence.
         var (lead, lastCommit, nextCommit) = (0, 0, 0)
         for place in outstanding.indices {

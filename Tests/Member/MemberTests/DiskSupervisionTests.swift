@@ -43,14 +43,17 @@ import Testing
         #expect(!first.core.isLeader)
     }
 
-    @Test(arguments: [0, 1])
-    func aStallThatIsOverDoesNotProlongATransferToASilentMember(follower: Int) throws {
+    @Test(arguments: [0, 1], [1, 3])
+    func stallsThatAreOverDoNotProlongATransferToASilentMember(follower: Int, stalls: Int) throws {
         var trio = try Trio(seed: 1)
         let leader = try trio.elect()
-        for member in trio.members { member.diskStalls = true }
-        leader.put("a", "1")
-        for _ in 0..<40 { try trio.tick() }
-        for member in trio.members { member.diskStalls = false }
+        for _ in 0..<stalls {
+            for member in trio.members { member.diskStalls = true }
+            leader.put("a", "1")
+            for _ in 0..<40 { try trio.tick() }
+            for member in trio.members { member.diskStalls = false }
+            try trio.settle()
+        }
         for _ in 0..<5 { try trio.tick() }
         let silent = id(trio.members.filter { !$0.core.isLeader }[follower])
         trio.cut = [silent]
