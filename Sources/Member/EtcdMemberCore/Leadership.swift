@@ -39,6 +39,13 @@ extension MemberCore {
         return (active.first { $0.id == raft.leadTransferee } ?? active.min { $0.since < $1.since })?.id
     }
 
+    /// Whether the target of a transfer may be writing its vote, even if Raft has given up. An entry would then cost both the election.
+    var transfereeMayBeVoting: Bool {
+        guard let (id, term, tick) = lastTransferee, term == self.term else { return false }
+        return watchdog.ticks - tick < DiskWatchdog.maximumElectionDelay * settings.electionTicks
+            && peerActiveSince(id) != nil
+    }
+
     func finishHandovers(now: Int64) {
         guard !handovers.isEmpty else { return }
         let transferee = raft.leadTransferee

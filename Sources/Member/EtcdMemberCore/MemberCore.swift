@@ -128,6 +128,8 @@ package final class MemberCore {
     /// The index of the last empty entry that was applied.
     var lastEmptyIndex: UInt64 = 0
     var handovers: [LeadershipHandover] = []
+    /// Whom this member last told to campaign, in which term and at which tick.
+    var lastTransferee: (id: UInt64, term: UInt64, tick: Int)?
     var watchdog: DiskWatchdog
     var peerWrites = PeerWrites()
     /// The longest that an entry had waited when it left this leader's queue, in milliseconds, by heartbeat interval. Heartbeats
@@ -555,7 +557,10 @@ package final class MemberCore {
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {
             watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)
         }
-        if message.type == .timeoutNow { watchdog.awaitTransferee() }
+        if message.type == .timeoutNow {
+            lastTransferee = (message.to, term, watchdog.ticks)
+            watchdog.awaitTransferee()
+        }
         if message.type == .snapshot { hold(message) } else { output.messages.append(message) }
     }
 

@@ -265,6 +265,26 @@ import Testing
         #expect(target.core.isLeader && target.core.term == term + 1)
     }
 
+    /// The ticks that the target needs for its vote, and that of a second write. As in etcd, that one ends the wait.
+    @Test(arguments: [(15, nil, true), (40, nil, true), (999, nil, false), (999, 12, false)] as [(Int, Int?, Bool)])
+    func aWriteThatWaitedForATransferDoesNotDefeatIt(vote: Int, second: Int?, succeeds: Bool) throws {
+        let trio = try Trio(seed: 7)
+        let first = try trio.elect()
+        let (target, term) = (try #require(trio.follower), first.core.term)
+        target.diskStalls = true
+        try first.core.moveLeader(to: id(target), token: 1, now: first.now)
+        _ = first.request(.put, Requests.put("a", "1"), ticket: 1)
+        try trio.settle()
+        for tick in 1...(second ?? 52) {
+            if tick == vote { target.diskStalls = false }
+            if tick == second { _ = first.request(.put, Requests.put("b", "1"), ticket: 2) }
+            try trio.tick()
+        }
+        #expect(trio.members.contains { $0 === (succeeds ? target : first) && $0.core.isLeader })
+        #expect(first.core.term == term + (succeeds ? 1 : 0))
+        #expect(first.answers.count == (second == nil ? 1 : 2))
+    }
+
     @Test func aLeaderThatNobodyReplacesStandsAsideUntilItsWriteHasFinished() throws {
         var trio = try Trio(seed: 7)
         let first = try trio.elect()

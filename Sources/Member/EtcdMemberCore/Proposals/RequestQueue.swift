@@ -56,6 +56,8 @@ struct RequestQueue {
     private var backendFullSince: Int64?
     /// Whether this member has been transferring its leadership since Raft last took proposals.
     private var wasTransferring = false
+    /// Whether a proposal has arrived since Raft last took none.
+    private var hasNewProposal = false
     /// When Raft was last offered proposals, and until when a leader offers none.
     private var (offeredAt, resumesAt): (Int64?, Int64) = (nil, .min)
 
@@ -96,6 +98,7 @@ struct RequestQueue {
         guard core.isLeader || core.leader == 0, queue.queuedBytes < 4 * bounds.maximum,
             message.entries.allSatisfy({ $0.type == .normal && !$0.data.isEmpty })
         else { return false }
+        hasNewProposal = true
         let deadline = now + core.settings.requestTimeout
         // Who its clients are is the business of that member's own queue.
         let sender = MemberLoop.Sender(user: message.from)
@@ -138,6 +141,7 @@ struct RequestQueue {
                     refusedForSpace.append(waiter)
                 } else {
                     proposed[proposal.id] = waiter
+                    hasNewProposal = true
                     let lane = ProposalQueue.Lane(proposal.kind, bytes: proposal.entry.count, queue.window.bounds)
                     queue.add(
                         .init(id: proposal.id, data: proposal.entry, lane: lane, deadline: deadline, stamp: stamp),
@@ -201,6 +205,9 @@ struct RequestQueue {
         }
         noteWrites(core)
         landCommitted(core, now: now)
+        if !core.takesProposals { hasNewProposal = false }
+        // etcd drops what comes during a transfer, so a target that writes its vote for longer still wins unless more comes.
+        if !hasNewProposal, !isLastChance, core.takesProposals, core.transfereeMayBeVoting { return }
         // However a transfer ends, this member may be stopped or removed next.
         let isLastChance = isLastChance || wasTransferring && core.takesProposals
         wasTransferring = !core.takesProposals && (wasTransferring || core.isLeader)
