@@ -265,23 +265,34 @@ import Testing
         #expect(target.core.isLeader && target.core.term == term + 1)
     }
 
-    /// The ticks that the target needs for its vote, and that of a second write. As in etcd, that one ends the wait.
-    @Test(arguments: [(15, nil, true), (40, nil, true), (999, nil, false), (999, 12, false)] as [(Int, Int?, Bool)])
-    func aWriteThatWaitedForATransferDoesNotDefeatIt(vote: Int, second: Int?, succeeds: Bool) throws {
+    /// In ticks: what earlier writes took, what the target needs for its vote, when a second write comes, and by when all are served.
+    @Test(
+        arguments: [(15, 15, nil, 16), (30, 40, nil, 41), (15, 999, nil, 32), (15, 999, 12, 13), (0, 999, nil, 11)]
+            as [(Int, Int, Int?, Int)])
+    func writesThatWaitForATransferNeitherDefeatItNorWaitInVain(write: Int, vote: Int, second: Int?, end: Int) throws {
         let trio = try Trio(seed: 7)
         let first = try trio.elect()
         let (target, term) = (try #require(trio.follower), first.core.term)
+        for value in ["1", "2"] {
+            for member in trio.members { member.diskStalls = true }
+            first.put("a", value)
+            try trio.settle()
+            for _ in 0..<write { try trio.tick() }
+            for member in trio.members { member.diskStalls = false }
+            try trio.settle()
+        }
+        for _ in 0..<30 { try trio.tick() }
         target.diskStalls = true
         try first.core.moveLeader(to: id(target), token: 1, now: first.now)
-        _ = first.request(.put, Requests.put("a", "1"), ticket: 1)
+        _ = first.request(.put, Requests.put("a", "3"), ticket: 1)
         try trio.settle()
-        for tick in 1...(second ?? 52) {
+        for tick in 1...end {
             if tick == vote { target.diskStalls = false }
             if tick == second { _ = first.request(.put, Requests.put("b", "1"), ticket: 2) }
             try trio.tick()
         }
-        #expect(trio.members.contains { $0 === (succeeds ? target : first) && $0.core.isLeader })
-        #expect(first.core.term == term + (succeeds ? 1 : 0))
+        #expect((vote < end ? target : first).core.isLeader)
+        #expect(first.core.term == term + (vote < end ? 1 : 0))
         #expect(first.answers.count == (second == nil ? 1 : 2))
     }
 
