@@ -36,7 +36,7 @@ struct LeaseCalls {
 
     init(_ settings: MemberCore.Settings) {
         forwarding = LeaseForwarding(
-            timeout: settings.requestTimeout, resendInterval: 2 * settings.electionMilliseconds)
+            timeout: settings.requestTimeout, resendInterval: settings.electionMilliseconds)
     }
 
     /// When ``send(_:)`` has something to do, if nothing else happens.

@@ -86,7 +86,8 @@ struct LeaseForwarding<Client> {
     private var reports: [Int64: (number: UInt64, sentAt: Int64)] = [:]
     private var nextBatchAt = Int64.min
 
-    /// - Parameter resendInterval: after this time without an answer a batch is sent again, since its connection may be dead.
+    /// - Parameter resendInterval: after this time without an answer a batch is sent again, since its connection may be dead
+    ///   or losing packets, and all of its leases share that fate.
     init(timeout: Int64, resendInterval: Int64) {
         self.timeout = timeout
         self.resendInterval = resendInterval
