@@ -45,7 +45,7 @@ final class MemberProcess {
         var reply: (Reply) -> Void
         /// Since when the loop has known of it, if it is for the log.
         var takenAt: Int64?
-        /// Since when its timeout runs: from then, or from the last outcome of an earlier one. Nil for one that may wait for ever, as
+        /// Since when its timeout runs: from then, or from when an earlier one last had its turn. Nil for one that may wait for ever, as
         /// for the end of a compaction.
         var timedFrom: Int64?
     }
@@ -301,7 +301,7 @@ final class MemberProcess {
         for event in events {
             switch event {
             case .loop(let event):
-                if case .proposals(let batch) = event { noteTaken(batch) }
+                noteTaken(event)
                 take(event)
             case .perform(let body): body(self)
             }
@@ -323,11 +323,21 @@ final class MemberProcess {
         wake(at: max(simulator.now + 1, (next - machine.clockOffset) * 1_000))
     }
 
-    func noteTaken(_ batch: MemberLoop.Proposals) {
+    func noteTaken(_ event: MemberLoop.Event) {
+        if case .messages(let messages) = event {
+            for message in messages where message.type == .heartbeat { noteLeftQueue(after: Int64(message.index)) }
+        }
+        guard case .proposals(let batch) = event else { return }
         for proposal in batch.proposals {
             calls[proposal.ticket]?.takenAt = now
             if proposal.kind != .compaction { calls[proposal.ticket]?.timedFrom = now }
         }
+    }
+
+    /// An entry has left the leader's queue within the last two heartbeat intervals, after so many milliseconds.
+    private func noteLeftQueue(after wait: Int64) {
+        let heartbeat = Int64(machine.configuration.heartbeatMilliseconds)
+        if wait > 0 { earliestOutcome = min(earliestOutcome, now - wait - 2 * heartbeat) }
     }
 
     /// Whoever asks gets an answer in time, though it may be that there is none, and no more may wait than are admitted.
@@ -335,6 +345,7 @@ final class MemberProcess {
         let waiting = loop.waitingRequests
         world.recorder.check(
             waiting <= world.maximumWaiting, "m\(machine.number) lets \(waiting) requests wait")
+        noteLeftQueue(after: max(core.queueWait.last, core.queueWait.present))
         let earliest = exchange(&earliestOutcome, with: .max)
         for (ticket, call) in calls where call.timedFrom != nil && call.takenAt ?? .min >= earliest {
             calls[ticket]?.timedFrom = now

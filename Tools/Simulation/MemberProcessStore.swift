@@ -61,7 +61,7 @@ extension MemberProcess {
     }
 
     private func standIn(for events: [MemberLoop.Event]) {
-        for case .proposals(let batch) in events { noteTaken(batch) }
+        events.forEach(noteTaken)
         carryOut(loop.standIn(events.map(observed), at: now))
         if isAlive { followLeaderAbsence() }
     }

@@ -134,7 +134,7 @@ package final class MemberCore {
     var peerWrites = PeerWrites()
     /// The longest that an entry had waited when it left this leader's queue, in milliseconds, by heartbeat interval. Heartbeats
     /// carry it, so that followers can tell a write that waits its turn from one that is lost.
-    var queueWait = (last: Int64(0), present: Int64(0))
+    package internal(set) var queueWait = (last: Int64(0), present: Int64(0))
     private(set) var standstill: Standstill
     /// As of the last tick; see ``Standstill/reach``.
     private(set) var connectedVoters: UInt64 = 0
