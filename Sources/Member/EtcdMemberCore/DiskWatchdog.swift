@@ -137,9 +137,6 @@ struct DiskWatchdog {
     /// How long a write is expected to take on any member. One long write may have been a stall that is long over.
     var writeTicks: Int { bounded(lastWriteTicks.map { min($0.last, $0.before) }) }
 
-    /// Whether another member may still be in a write that it was asked for at `tick`, after one that was under way.
-    func mayBeWriting(since tick: Int) -> Bool { ticks - tick < bounded(2 * writeTicks) }
-
     private func bounded(_ ticks: Int?) -> Int { min(ticks ?? 0, Self.maximumElectionDelay * electionTicks) }
 
     /// This leader has told another member to campaign. If it gave the transfer up before that has written its vote, its next entry

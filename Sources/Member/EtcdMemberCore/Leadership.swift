@@ -42,7 +42,8 @@ extension MemberCore {
     /// Whether the target of a transfer may be writing its vote, even if Raft has given up. An entry would then cost both the election.
     var transfereeMayBeVoting: Bool {
         guard let (id, term, tick) = lastTransferee, term == self.term else { return false }
-        return watchdog.mayBeWriting(since: tick) && peerActiveSince(id) != nil
+        return watchdog.ticks - tick < DiskWatchdog.maximumElectionDelay * settings.electionTicks
+            && peerActiveSince(id) != nil
     }
 
     func finishHandovers(now: Int64) {

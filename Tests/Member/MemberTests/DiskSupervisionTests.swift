@@ -1,3 +1,4 @@
+import EtcdAPI
 import EtcdApplier
 import EtcdDisk
 import Glibc
@@ -265,35 +266,35 @@ import Testing
         #expect(target.core.isLeader && target.core.term == term + 1)
     }
 
-    /// In ticks: what earlier writes took, what the target needs for its vote, when a second write comes, and by when all are served.
-    @Test(
-        arguments: [(15, 15, nil, 16), (30, 40, nil, 41), (15, 999, nil, 32), (15, 999, 12, 13), (0, 999, nil, 11)]
-            as [(Int, Int, Int?, Int)])
-    func writesThatWaitForATransferNeitherDefeatItNorWaitInVain(write: Int, vote: Int, second: Int?, end: Int) throws {
+    /// In ticks: what the target needs for its vote, when the leader's caller tries again, and by when the forwarded write is served.
+    @Test(arguments: [(15, nil, 17), (40, nil, 42), (999, nil, 52), (999, 14, 15)] as [(Int, Int?, Int)])
+    func writesThatWaitForATransferNeitherDefeatItNorWaitInVain(vote: Int, retry: Int?, end: Int) throws {
         let trio = try Trio(seed: 7)
         let first = try trio.elect()
-        let (target, term) = (try #require(trio.follower), first.core.term)
-        for value in ["1", "2"] {
-            for member in trio.members { member.diskStalls = true }
-            first.put("a", value)
-            try trio.settle()
-            for _ in 0..<write { try trio.tick() }
-            for member in trio.members { member.diskStalls = false }
-            try trio.settle()
-        }
-        for _ in 0..<30 { try trio.tick() }
+        let (others, term) = (trio.members.filter { $0 !== first }, first.core.term)
+        let (target, third) = (others[0], others[1])
+        first.actsUnasked = true
+        for _ in 0..<5 { try trio.tick() }
         target.diskStalls = true
         try first.core.moveLeader(to: id(target), token: 1, now: first.now)
-        _ = first.request(.put, Requests.put("a", "3"), ticket: 1)
+        try trio.settle()
+        _ = first.request(.put, Requests.put("own", "1"), ticket: 1)
+        let forwarded = third.put("forwarded", "1")
+        third.turn()
+        first.take(.messages(exchange(&third.messages, with: [])))
         try trio.settle()
         for tick in 1...end {
             if tick == vote { target.diskStalls = false }
-            if tick == second { _ = first.request(.put, Requests.put("b", "1"), ticket: 2) }
+            if tick == retry { _ = first.request(.put, Requests.put("own", "1"), ticket: 2) }
             try trio.tick()
+            if tick == 13 {
+                #expect(throws: EtcdError(.unknown, "raft proposal dropped")) { try first.answers.first?.reply.get() }
+            }
         }
         #expect((vote < end ? target : first).core.isLeader)
         #expect(first.core.term == term + (vote < end ? 1 : 0))
-        #expect(first.answers.count == (second == nil ? 1 : 2))
+        #expect(third.takeReply(forwarded) != nil)
+        #expect(try third.contents()["own"] == (retry == nil ? nil : "1"))
     }
 
     @Test func aLeaderThatNobodyReplacesStandsAsideUntilItsWriteHasFinished() throws {

@@ -560,7 +560,7 @@ extension SimulatedMember {
         #expect(!leader.messages.contains { $0.type == .readIndexResponse }, "the follower would send more")
         let before = target.core.raft.basicStatus.lastIndex
         if !succeeds { (leader.messages, target.diskStalls, follower.diskStalls) = ([], true, true) }
-        try group.tick(12)
+        try group.tick(52)
         #expect(target.core.isLeader == succeeds)
         #expect(target.core.raft.basicStatus.lastIndex == before + (succeeds ? 6 : 5))
     }

@@ -206,8 +206,7 @@ struct RequestQueue {
         noteWrites(core)
         landCommitted(core, now: now)
         if !core.takesProposals { hasNewProposal = false }
-        // etcd drops what comes during a transfer, so a target that writes its vote for longer still wins unless more comes.
-        if !hasNewProposal, !isLastChance, core.takesProposals, core.transfereeMayBeVoting { return }
+        if !isLastChance, sparesTransferee(core) { return }
         // However a transfer ends, this member may be stopped or removed next.
         let isLastChance = isLastChance || wasTransferring && core.takesProposals
         wasTransferring = !core.takesProposals && (wasTransferring || core.isLeader)
@@ -237,6 +236,12 @@ struct RequestQueue {
             if let lastID = flight.lastID { proposed[lastID]?.flight = lastFlight }
             if isBusy { core.askForReceipt(of: lastFlight) }
         }
+    }
+
+    /// etcd drops what comes during a transfer, so a target that writes its vote for longer still wins unless more comes. Nothing tells
+    /// that one from a target that hangs. So forwarded writes wait on, and this member's callers get etcd's error and may try again.
+    private func sparesTransferee(_ core: MemberCore) -> Bool {
+        !hasNewProposal && core.takesProposals && core.transfereeMayBeVoting
     }
 
     var bytesPerSync: Int { queue.window.bytesPerOwnSync }
@@ -341,6 +346,12 @@ struct RequestQueue {
     /// begins anew whenever an earlier one is applied, or leaves the leader's queue.
     mutating func expire(_ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers) -> Int {
         if let (start, time) = earliestServed.take() { postpone(from: start, to: time + core.settings.requestTimeout) }
+        if sparesTransferee(core) {
+            for id in queue.withdraw(Set(queue.ids)) {
+                proposed.removeValue(forKey: id)?.answer(
+                    .failure(EtcdError(.unknown, "raft proposal dropped")), &answers)
+            }
+        }
         if !cancelled.isEmpty {
             for id in queue.withdraw(exchange(&cancelled, with: [])) { proposed[id]?.deadline = now }
         }
