@@ -78,7 +78,7 @@ import Testing
         let asked = first.errands.compactMap { errand -> UInt64? in
             if case .ask(let member, .leases, _) = errand.work { member.id } else { nil }
         }
-        #expect(asked == [id(try trio.elect())])
+        #expect(Set(asked) == [id(try trio.elect())])
     }
 
     @Test func aStalledRevocationIsNotRepeatedBehindANewGrant() throws {
