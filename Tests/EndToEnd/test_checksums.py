@@ -123,6 +123,20 @@ def test_the_scrub_finds_nothing_in_a_file_that_is_written_and_replaced(member_w
     assert member.is_healthy()
 
 
+@pytest.mark.parametrize(("path", "scrub"), [("member", "24h"), ("member/wal", "24h"), ("member/snap/db", "0s")])
+def test_doctor_knows_that_open_files_are_gone(member_with, path, scrub):
+    member = member_with(None, f"--scrub-interval={scrub}").start()
+
+    def is_alarmed():
+        command = [settings.ETCDCTL_UNDER_TEST, f"--endpoints={member.endpoint}", "doctor"]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        return done.returncode == 2 and "snapshot save" in done.stdout
+
+    assert not is_alarmed()
+    (member.data_dir / path).rename(member.directory / "elsewhere")
+    wait_until(is_alarmed, "the next purge", timeout=90, interval=1)
+
+
 def test_etcd_uses_the_directory_in_between(member_with):
     member = member_with(settings.GENUINE).start()
     expected = {}

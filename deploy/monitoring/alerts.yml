@@ -248,6 +248,13 @@ groups:
           summary: A member of etcd keeps damaged databases.
           description: 'Repairs have set aside {{ $value }} files at {{ $labels.instance }}.'
 
+      - alert: etcdDataDirectoryLost
+        expr: swift_etcd_disk_backend_detached{job=~".*etcd.*"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A member of etcd has lost its data directory.
+          description: 'The next start of {{ $labels.instance }} will not find its data. Save a snapshot before it stops.'
+
       # The counter stays at 0 if the scrub is off.
       - alert: etcdScrubStalled
         expr: |

@@ -377,6 +377,19 @@ tests:
               description: 'Repairs have set aside 2 files at a:2379.'
   - interval: 1m
     input_series:
+      - {series: 'swift_etcd_disk_backend_detached{job="etcd", instance="a:2379"}', values: '0x5 1x5'}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: etcdDataDirectoryLost
+      - eval_time: 7m
+        alertname: etcdDataDirectoryLost
+        exp_alerts:
+          - exp_labels: {severity: "critical", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'A member of etcd has lost its data directory.'
+              description: 'The next start of a:2379 will not find its data. Save a snapshot before it stops.'
+  - interval: 1m
+    input_series:
       - {series: 'swift_etcd_disk_backend_scrub_bytes_total{job="etcd", instance="a:2379"}', values: '0+4096x10 40960x90'}
       - {series: 'swift_etcd_disk_backend_scrub_bytes_total{job="etcd", instance="b:2379"}', values: '0x100'}
     alert_rule_test:

@@ -373,6 +373,9 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
             $0.metrics(1) { $0.logSyncs.buckets[0.128] = 900 }
         },
         Case("a few slow fsyncs", [], exit: 0) { $0.metrics(1) { $0.logSyncs.buckets = [0.128: 20, .infinity: 23] } },
+        Case("a member has lost its directory", ["critical disks 2"], exit: 2) {
+            $0.metrics(2) { $0.isDetached = true }
+        },
         Case("a member was repaired", ["warning disks 2"], exit: 1) { $0.metrics(2) { $0.damagedFiles = 1 } },
         Case("a certificate lasts a month", [], exit: 0) { $0.metrics(2) { $0.certificates = ["p": 1_802_600_000] } },
         Case("a certificate lasts a week", ["warning certificates"], exit: 1) {

@@ -24,7 +24,7 @@ import {
 /** From worst to best. @type {Level[]} */
 const LEVELS = ["critical", "warning", "unchecked", "note", "ok", "skipped"];
 const VERDICTS = {
-  ok: "is well",
+  ok: "is healthy",
   unchecked: "could not be checked in full",
   warning: "needs attention",
   critical: "needs attention now",

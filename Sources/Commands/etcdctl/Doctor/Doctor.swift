@@ -65,7 +65,7 @@ extension Diagnosis {
         let verdict =
             switch level {
             case .skipped, .ok, .note:
-                "is well" + (isPartial ? " in what was checked" : "")
+                "is healthy" + (isPartial ? " in what was checked" : "")
             case .unchecked: "shows no fault, but could not be checked in full"
             case .warning: "needs attention"
             case .critical: "needs attention now"

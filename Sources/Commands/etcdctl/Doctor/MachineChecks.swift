@@ -18,6 +18,13 @@ extension Examination {
 
     mutating func disks() {
         for (member, metrics) in known("metrics", hint: Self.metricsHint, { $0.isUnderRepair ? nil : $0.metrics }) {
+            if metrics.isDetached {
+                add(
+                    .critical, member,
+                    "The WAL, database or data directory of \(member.label) was moved, removed or replaced, so its next start "
+                        + "will not find this data. Unless that was meant, run `etcdctl snapshot save` before it stops."
+                )
+            }
             if metrics.damagedFiles > 0 {
                 add(
                     .warning, member,

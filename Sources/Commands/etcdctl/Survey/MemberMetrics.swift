@@ -29,6 +29,8 @@ struct MemberMetrics: Equatable, Sendable {
     var isUnderRepair = false
     /// How many files repairs have set aside.
     var damagedFiles = 0
+    /// Whether the WAL or database that the member has open is no longer in its data directory.
+    var isDetached = false
     var compactedRevision = 0
     var authRevision: Int?
     /// Whether its autopilot has compacted since it started.
@@ -86,6 +88,7 @@ extension MemberMetrics {
         case "swift_etcd_build_info": isSwiftEtcd = true
         case "swift_etcd_certificate_expiry_timestamp_seconds": certificates[sample.labels["path"] ?? ""] = sample.value
         case "swift_etcd_repair_in_progress": isUnderRepair = whole > 0
+        case "swift_etcd_disk_backend_detached": isDetached = whole != 0
         case "swift_etcd_damaged_files": damagedFiles = whole
         case "etcd_debugging_auth_revision": authRevision = whole
         case "etcd_debugging_mvcc_compact_revision": compactedRevision = whole

@@ -95,6 +95,8 @@ package final class BackendWork {
     package private(set) var defragmentation: Defragmentation?
     /// Its owner takes the steps, between two orders.
     package var scrub: Scrub?
+    /// The file in use, for ``hasLostFiles``.
+    package var database: ScrubTarget?
     /// Told of the phases of each commit, for its owner to measure.
     package var entering: (CommitPhase?) -> Void = { _ in }
 
@@ -149,6 +151,7 @@ package final class BackendWork {
             }
             let state = try restoration.files.restore(restoration.snapshot, publisher: restoration.publisher)
             scrub?.target = state.applier.backend.scrubTarget
+            database = database.map { _ in state.applier.backend.scrubTarget }
             tell(.restored(state))
         case .removeSentDatabases(let index):
             removing(reached) { try snapshots.removeDatabases(below: index) }
@@ -174,6 +177,13 @@ package final class BackendWork {
             purgeSegments(reached)
             if kept.snapshots > 0 { removing(reached) { try snapshots.purge(keeping: kept.snapshots, below: index) } }
         }
+    }
+
+    /// Whether the next start would miss the WAL or the open database. A scrub has a removed database written back.
+    package var hasLostFiles: Bool {
+        let absence = database?.absence
+        let hasLog = (try? disk.list(walDirectory).contains { $0.hasSuffix(".wal") }) ?? disk.exists(walDirectory)
+        return !hasLog || absence == .place || absence == .file && scrub == nil
     }
 
     private var freeBytes: Int { (try? disk.freeBytes(walDirectory)) ?? 0 }

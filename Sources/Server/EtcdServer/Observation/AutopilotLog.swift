@@ -62,7 +62,11 @@ struct AutopilotLog {
         switch kind {
         case .retention:
             ("the retention forbids a compaction", "raise --quota-backend-bytes or lower --autopilot-retention")
-        case .unhealthy: ("a member is down, behind or corrupt", "start, repair or remove the member")
+        case .unhealthy:
+            (
+                "a member is down, behind or corrupt",
+                "start, repair or remove the member; if a CORRUPT alarm remains, run `etcdctl alarm disarm`"
+            )
         case .unmanaged:
             (
                 "a member runs without the autopilot, or NOSPACE names none of this cluster, as after a restore",

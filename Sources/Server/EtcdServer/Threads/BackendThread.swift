@@ -170,6 +170,8 @@ final class BackendThread: Sendable {
             } tell: { [thread] event in
                 thread.tell(event)
             }
+            // That is when etcd notices, and exits. This member may have the last copy open.
+            if case .purge = order { thread.note(hasLostFiles: work.hasLostFiles) }
             if isCommit { pace?.committed(from: start, to: Clock.nanoseconds) }
             if work.defragmentation == nil { pace = nil }
         }
@@ -195,6 +197,14 @@ final class BackendThread: Sendable {
             }
             return true
         }
+    }
+
+    private func note(hasLostFiles: Bool) {
+        metrics.disk.isDetached.set(hasLostFiles)
+        guard hasLostFiles else { return }
+        logger.error(
+            "the WAL or the database is no longer in the data directory; the next start will not find this member's data",
+            metadata: ["advice": "unless that was meant, run `etcdctl snapshot save` before this member stops"])
     }
 
     private func note(_ absence: ScrubTarget.Absence) {

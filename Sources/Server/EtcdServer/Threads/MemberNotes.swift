@@ -234,7 +234,11 @@ extension MemberThread {
         case .aboveMaximumVersion(let maximum):
             logger.warning(
                 "the cluster version is above --max-cluster-version, which does not lower it",
-                metadata: ["advice": .string("run `etcdctl downgrade enable \(maximum.series)`")])
+                metadata: [
+                    "advice": .string(
+                        "run `etcdctl downgrade enable \(maximum.series)`; once all members have this setting and that version, run `etcdctl downgrade cancel`"
+                    )
+                ])
         case .downgrade(let target?):
             logger.warning(
                 "cluster is downgrading to target version",

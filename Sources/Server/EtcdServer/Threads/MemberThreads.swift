@@ -55,6 +55,7 @@ final class MemberThreads {
         let work = BackendWork(
             disk: disk, walDirectory: opened.paths.wal,
             snapshots: opened.snapshots, kept: BackendWork.Kept(configuration))
+        work.database = opened.core.applier.backend.scrubTarget
         work.scrub = Scrub(
             opened.core.applier.backend.scrubTarget, interval: configuration.scrubMilliseconds, now: Clock.milliseconds,
             unixMilliseconds: Clock.unixMilliseconds)
