@@ -319,6 +319,7 @@ let networkTargets = group(
                 .product(name: "X509", package: "swift-certificates"),
             ] + nio),
         tests("BucketTests", ["EtcdBucket", "EtcdObjectStore", "EtcdTunnel", "TestSupport"] + nio),
+        tests("ResolverTests", ["EtcdResolver", "TestSupport"]),
         tests("SocketsTests", ["EtcdSockets", "EtcdTunnel", "TestSupport"] + nio),
         tests(
             "GRPCTests",
@@ -473,7 +474,7 @@ let commandsTargets = group(
         library(
             "EtcdGateway",
             [
-                "CEtcdShims", "EtcdCommandLine", "EtcdResolver", "EtcdSockets", "EtcdThreads", log,
+                "CEtcdShims", "EtcdCommandLine", "EtcdResolver", "EtcdSockets", "EtcdThreads", "EtcdTLS", log,
                 .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
             ] + nio),
         library("EtcdResponseCache", ["EtcdInvariants", "EtcdMessages", "EtcdWatch", "EtcdWireFormat"]),
@@ -488,8 +489,8 @@ let commandsTargets = group(
         library(
             "EtcdServices",
             [
-                "EtcdClient", "EtcdCommandLine", "EtcdDNS", "EtcdGoText", "EtcdMetrics", "EtcdSockets", "EtcdThreads",
-                "CEtcdAllocator", log,
+                "EtcdClient", "EtcdCommandLine", "EtcdDNS", "EtcdGoText", "EtcdMetrics", "EtcdResolver", "EtcdSockets",
+                "EtcdThreads", "CEtcdAllocator", log,
             ] + nio),
         shippedProgram(
             "etcd",

@@ -252,14 +252,14 @@ def test_members_come_and_come_back_but_never_on_a_guess(image, directory, endin
     wait_until(lambda: node.api("GET", f"{OBJECTS}/pods/other-4"), "the fifth pod", interval=0.1)
 
     # Nothing takes pods from voters.
-    assert "would stay voters" in helm("upgrade", "other", CHART, "--reuse-values", "--set=members=3", check=False)
+    assert "other-3 has a claim" in helm("upgrade", "other", CHART, "--reuse-values", "--set=members=3", check=False)
     for _ in range(2):
         assert "cannot-roll-back-to-three" in helm("rollback", "other", "1", check=False)
     helm("rollback", "other", "3")
     helm("upgrade", "other", CHART, "--reuse-values")
     assert node.api("GET", "/apis/apps/v1/namespaces/default/statefulsets/other")["spec"]["replicas"] == 5
     helm("uninstall", "other")
-    assert "would stay voters" in helm("install", "other", CHART, f"--set=image={image.name}", check=False)
+    assert "other-3 has a claim" in helm("install", "other", CHART, f"--set=image={image.name}", check=False)
 
 
 @pytest.mark.parametrize(("setting", "complaint"), [
@@ -274,6 +274,7 @@ def test_settings_that_would_do_harm_are_refused(setting, complaint):
 @pytest.mark.parametrize(("flags", "variables", "complaint"), [
     (["--bootstrap-expect=3"], {}, "needs as many --endpoints"), (["--", "--wal-dir=x"], {}, "variables only"),
     ([], {"ETCD_DATA_DIR": ""}, "needs the variable ETCD_DATA_DIR"), ([], {"ETCD_CONFIG_FILE": "x"}, "ETCD_CONFIG_FILE"),
+    (["--listed-only"], {"ETCD_ADVERTISE_CLIENT_URLS": "http://surplus.test:2379"}, "not among the --endpoints"),
     ([], {"ETCD_DATA_DIR": "without-log"}, "no write-ahead log"),
     ([], {"ETCD_WAL_DIR": "without-log/member/snap/db"}, "directory")])
 def test_a_member_that_may_have_data_does_not_say_that_it_is_empty(directory, flags, variables, complaint):

@@ -191,12 +191,12 @@ def test_defragmentation(stopped, tool):
 
 
 def test_a_restore_resolves_names_and_says_whom_it_added(member_with):
-    """The system's resolver takes `127.1` for 127.0.0.1, so this name needs no hosts file."""
+    """With its final dot, `localhost` is 127.0.0.1 without a hosts file."""
     member = member_with(settings.UNDER_TEST).start()
     member.stop()
     done = run(
         settings.ETCDUTL_UNDER_TEST, "snapshot", "restore", member.data_dir / "member/snap/db", "--skip-hash-check",
-        "--data-dir", member.directory / "restored", "--initial-advertise-peer-urls=http://127.1:2380",
+        "--data-dir", member.directory / "restored", "--initial-advertise-peer-urls=http://localhost.:2380",
         "--initial-cluster=default=http://127.0.0.1:2380,other=http://127.0.0.1:2381",
     )
     assert done.returncode == 0 and done.stderr.count("added member") == 2, done.stderr

@@ -29,12 +29,16 @@ TOOLS = Path(settings.UNDER_TEST).parent
     ("later lines of the hosts file", "*.peers.test"),
     ("a final dot in the hosts file", "peer.test"),
     ("a final dot, and a name server that knows better", "peer.test"),
+    ("a final dot beside etcd", "peer.test"),
+    ("an absent interface in the hosts file", "peer.test"),
+    ("only a library of nsswitch.conf knows the name", "*.peers.test"),
     ("a link-local address", "peer.test"),
     ("a name for a link-local address", "peer.test"),
     ("a search domain that is refused", "peer"),
     ("a search domain that is silent", "peer"),
     ("an indented search line", "peer"),
     ("a pod behind a dead name server", "peer.test"),
+    ("a pod joins beside a name that hangs", "peer.test"),
     pytest.param("pods behind a dead name server", "peer.test", marks=pytest.mark.soak),
 ])
 def test_peers_find_each_other_by_names(directory, case, name):
@@ -44,8 +48,65 @@ def test_peers_find_each_other_by_names(directory, case, name):
     script = Path(__file__).parent / "harness" / "named_peers.py"
     done = subprocess.run(
         [*namespaces, sys.executable, str(script), case, str(directory), settings.UNDER_TEST, name.replace("*", "m"),
-         shown.cert_file, shown.key_file, authority.cert_file], capture_output=True, text=True, timeout=300, check=False)
+         shown.cert_file, shown.key_file, authority.cert_file], capture_output=True, text=True, timeout=300, check=False,
+        env=os.environ | {"GENUINE": settings.GENUINE_SERVERS["3.5"]})
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("command", [
+    "etcd --listen-client-urls=http://localhost:4000 --advertise-client-urls=http://localhost:4000",
+    "etcd gateway start --listen-addr=both.test:4000",
+    "etcd grpc-proxy start --listen-addr=both.test:4000",
+    "etcd grpc-proxy start --metrics-addr=http://both.test:4000",
+    "etcdctl member run",
+    pytest.param(
+        "etcd --backup-url=file://$PWD/backup & until etcdutl backup restore file://$PWD/backup --follow --data-dir=standby "
+        "--listen-metrics-urls=http://both.test:4000; do sleep 0.1; done", id="standby"),
+])
+def test_every_server_listens_at_the_ipv4_address_of_a_name(directory, command):
+    (directory / "hosts").write_text("".join(f"{one} both.test localhost\n" for one in ("fe80::1%absent", "::1", "127.0.0.1")))
+    variables = {
+        "ETCD_NAME": "pod", "ETCD_DATA_DIR": "pod", "ETCD_LISTEN_CLIENT_URLS": "http://both.test:4000", "ETCD_AUTOPILOT": "true",
+        "ETCD_AUTOPILOT_PROMOTE": "true", "ETCD_INITIAL_ADVERTISE_PEER_URLS": "http://both.test:2380"}
+    script = f"""ip link set lo up && mount --bind hosts /etc/hosts || exit
+        PATH={TOOLS}:$PATH
+        ({command}) &
+        until (: </dev/tcp/127.0.0.1/4000) 2>/dev/null; do kill -0 $! && [ $SECONDS -lt 30 ] && sleep 0.1 || exit; done"""
+    namespaces = ["unshare", "--net", "--mount", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+    done = subprocess.run(
+        [*namespaces, "--pid", "--kill-child", "bash", "-c", script], cwd=directory, capture_output=True, text=True, timeout=60,
+        env=os.environ | (variables if "member run" in command else {}), check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_a_dial_shares_the_lookup_that_an_earlier_one_has_left(directory):
+    """Otherwise their threads pile up. Of an attempt's two requests, the one for IPv6 comes when the other has timed out."""
+    (directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:20 attempts:1 single-request\n")
+    server = """import socket, subprocess, sys
+silent = socket.socket(type=socket.SOCK_DGRAM)
+silent.bind(("127.0.0.1", 53))
+subprocess.Popen(sys.argv[1:])
+print(*(query[query.index(0, 12) + 2] for query in (silent.recv(512), silent.recv(512))))"""
+    script = 'ip link set lo up && mount --bind resolv.conf /etc/resolv.conf && exec "$@"'
+    namespaces = ["unshare", "--net", "--mount", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+    done = subprocess.run(
+        [*namespaces, "--pid", "--kill-child", "sh", "-c", script, "sh", sys.executable, "-c", server, TOOLS / "etcdctl",
+         "--command-timeout=2m", "--endpoints=silent.test.:2379", "get", "key"],
+        cwd=directory, capture_output=True, text=True, timeout=90, check=False)
+    assert done.stdout == "1 28\n", done.stderr
+
+
+@pytest.mark.parametrize("count", [40, pytest.param(250, marks=pytest.mark.soak)])
+def test_a_name_leads_where_it_does_in_etcd(directory, count):
+    namespaces = ["unshare", "--net", "--mount", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+    script = Path(__file__).parent / "harness" / "drawn_names.py"
+    # Debian's 3.4 has an old Go, which ignores nsswitch.conf beside an option that it does not know.
+    genuine = Path(settings.GENUINE_SERVERS["3.5"]).with_name("etcdctl")
+    done = subprocess.run(
+        [*namespaces, sys.executable, str(script), str(count), str(count), str(directory), genuine,
+         settings.ETCDCTL_UNDER_TEST], capture_output=True, text=True, timeout=600, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert int(done.stdout) > count / 2
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])

@@ -1,5 +1,6 @@
 import EtcdResolver
 import EtcdSockets
+import EtcdTLS
 import Logging
 import NIOCore
 import NIOPosix
@@ -51,12 +52,13 @@ enum DiscoveredEndpoints {
         if !authorities.isEmpty { configuration.trustRoots = .file(authorities) }
         let context = try NIOSSLContext(configuration: configuration)
         let loop = MultiThreadedEventLoopGroup.singleton.next()
+        guard let name = ServerNameIndication.name(for: domain) else { throw GatewayFailure("\(domain) is no domain") }
         let outcome = loop.makePromise(of: Void.self)
         let bootstrap = { @Sendable in
             ClientBootstrap(group: loop).connectTimeout(timeout).channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandler(
-                        try NIOSSLClientHandler(context: context, serverHostname: domain))
+                        try NIOSSLClientHandler(context: context, serverHostname: name))
                     try channel.pipeline.syncOperations.addHandler(HandshakeObserver(outcome))
                 }
             }

@@ -3,7 +3,7 @@ package struct ServiceRecord: Equatable, Sendable {
     package var priority: Int
     package var weight: Int
     package var port: Int
-    /// The host name, without the trailing dot.
+    /// The host name with its final dot, so that no search domain leads elsewhere; empty if there is no such service.
     package var target: String
 
     /// Creates a record.
@@ -15,34 +15,80 @@ package struct ServiceRecord: Equatable, Sendable {
     }
 }
 
-/// Parses the SRV and PTR records in a DNS response (RFC 1035). It comes from the network, so nothing in it is trusted.
+/// Parses the records in a DNS response (RFC 1035). It comes from the network, so nothing in it is trusted.
 package enum DNSAnswer {
     /// What is wrong with a response.
     package struct Malformed: Error, Equatable, CustomStringConvertible {
         package var description: String
     }
 
-    enum RecordType: Int {
+    package enum RecordType: Int, Sendable {
+        case version4 = 1
         case pointer = 12
+        case version6 = 28
         case service = 33
     }
 
-    private static let headerBytes = 12
+    struct Header {
+        /// The response codes that do not simply mean that the server has failed.
+        enum Code: UInt8 {
+            case success = 0
+            case formatError = 1
+            case noSuchName = 3
+        }
+
+        let id: UInt16
+        let isResponse: Bool
+        let isTruncated: Bool
+        let code: Code?
+        let questions: Int
+        /// Whether the response is empty only because its server neither has the zone nor asks others.
+        let isLameReferral: Bool
+
+        init?(_ bytes: [UInt8]) {
+            guard bytes.count >= headerBytes else { return nil }
+            func number(at place: Int) -> Int { Int(bytes[place]) << 8 | Int(bytes[place + 1]) }
+            let (isAuthoritative, isRecursive) = (bytes[2] & 0x04 != 0, bytes[3] & 0x80 != 0)
+            let (answers, additions) = (number(at: 6), number(at: 10))
+            id = UInt16(number(at: 0))
+            isResponse = bytes[2] & 0x80 != 0
+            isTruncated = bytes[2] & 0x02 != 0
+            code = Code(rawValue: bytes[3] & 0x0f)
+            questions = number(at: 4)
+            isLameReferral = !isAuthoritative && !isRecursive && answers + additions == 0
+        }
+    }
+
+    static let headerBytes = 12
     /// Pointers lead backwards, so no name needs more of them than it has labels.
     private static let maximumLabels = 128
-    private static let maximumName = 255
+    static let maximumName = 255
     /// A limit, because the target of each record is looked up, one after the other.
-    private static let maximumRecords = 1_000
+    private static let maximumServices = 1_000
 
     /// The service records in the response, in ascending order of priority and, within one priority, in descending
     /// order of weight.
     package static func services(in bytes: [UInt8]) throws(Malformed) -> [ServiceRecord] {
-        try records(.service, in: bytes) { reader throws(Malformed) in
+        let found = try records(.service, in: bytes) { reader throws(Malformed) in
             let (priority, weight, port) = (try reader.number(), try reader.number(), try reader.number())
             let target = try reader.name()
             guard isHost(target) else { throw Malformed(description: "a record's target is not a valid host name") }
-            return ServiceRecord(priority: priority, weight: weight, port: port, target: target)
-        }.sorted { ($0.priority, -$0.weight, $0.target) < ($1.priority, -$1.weight, $1.target) }
+            return ServiceRecord(
+                priority: priority, weight: weight, port: port, target: target.isEmpty ? "" : target + ".")
+        }
+        guard found.count <= maximumServices else {
+            throw Malformed(description: "there are more than \(maximumServices) records")
+        }
+        return found.sorted { ($0.priority, -$0.weight, $0.target) < ($1.priority, -$1.weight, $1.target) }
+    }
+
+    /// The addresses of one family. A recursive server has already followed the aliases that precede them.
+    package static func addresses(in bytes: [UInt8], of family: RecordType) throws(Malformed) -> [NumericHost] {
+        try records(family, in: bytes) { reader throws(Malformed) in
+            let start = reader.position
+            try reader.skip(family == .version4 ? 4 : 16)
+            return NumericHost(bytes: Array(bytes[start..<reader.position]))
+        }
     }
 
     /// The host names in the response's PTR records, without the trailing dot.
@@ -76,9 +122,6 @@ package enum DNSAnswer {
                 guard reader.position <= end else {
                     throw Malformed(description: "a record exceeds its declared length")
                 }
-                guard records.count < maximumRecords else {
-                    throw Malformed(description: "there are more than \(maximumRecords) records")
-                }
                 records.append(record)
             }
             reader.position = end
@@ -88,7 +131,7 @@ package enum DNSAnswer {
 
     /// Whether a name has only characters of host names (RFC 1123, and underscores), because it becomes part of a URL
     /// in the text of an initial cluster. The empty name means that there is no such service (RFC 2782).
-    private static func isHost(_ name: String) -> Bool {
+    static func isHost(_ name: String) -> Bool {
         let taken = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.".utf8)
         return name.utf8.allSatisfy(taken.contains)
     }

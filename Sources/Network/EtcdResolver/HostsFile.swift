@@ -1,4 +1,4 @@
-/// The entries of `/etc/hosts`. The C library stops at the first line that matches; Go, and so etcd, takes them all.
+/// The entries of `/etc/hosts`. As in Go, every line that matches counts.
 package struct HostsFile {
     private let lines: [(address: NumericHost, names: [String])]
 
@@ -12,6 +12,8 @@ package struct HostsFile {
     /// The system's file, which is empty if it cannot be read.
     package static func read() -> HostsFile { HostsFile(SystemFile.read("/etc/hosts")) }
 
+    var addresses: [NumericHost] { lines.map(\.address) }
+
     package func addresses(of name: String) -> [NumericHost] {
         let wanted = Self.canonical(name)
         return lines.filter { $0.names.contains { Self.canonical($0) == wanted } }.map(\.address)
@@ -21,7 +23,8 @@ package struct HostsFile {
         lines.filter { $0.address == address }.flatMap(\.names)
     }
 
+    /// A final dot changes only a single label: `db` may be short for a name, and `db.` is not.
     private static func canonical(_ name: String) -> String {
-        (name.hasSuffix(".") ? String(name.dropLast()) : name).lowercased()
+        (name.contains(".") && !name.hasSuffix(".") ? name + "." : name).lowercased()
     }
 }

@@ -1,34 +1,62 @@
 import CEtcdResolver
 import Dispatch
 
-/// Lookups by the system's files and name servers, with all the answers that Go's resolver gives. They block their thread for
-/// as long as a name server is silent, so run them ``apart(_:)``.
+/// Runs a ``NameLookup`` on the system's files and name servers. That blocks its thread for as long as a name server is silent, so
+/// do it ``apart(_:)``.
 package enum NameService {
-    /// A failed lookup, with the system's message.
-    package struct Failure: Error, CustomStringConvertible {
+    /// A failed lookup, in Go's words.
+    package struct Failure: Error, Equatable, CustomStringConvertible {
         package var description: String
+
+        package static let noSuchHost = Failure(description: "no such host")
+        package static let timeout = Failure(description: "i/o timeout")
     }
 
-    /// The longest response that DNS over TCP allows.
-    private static let responseBytes = 65_535
-
-    /// Every address of `name`, in the system's order. `localhost` is this machine (RFC 6761), even where no file says so: a new
-    /// Debian and a container without an engine have no `/etc/hosts`.
+    /// Every address of `name`, the best first.
     package static func addresses(of name: String) throws(Failure) -> [NumericHost] {
-        let listed = HostsFile.read().addresses(of: name)
-        let found: [NumericHost]
-        do {
-            // The system finds a name with a final dot only in a line that has one, and would ask a name server instead.
-            found = name.hasSuffix(".") && !listed.isEmpty ? [] : try searching(name, systemAddresses)
-        } catch {
-            if listed.isEmpty, name == "localhost" { return try systemAddresses(of: "127.0.0.1") }
-            guard !listed.isEmpty else { throw error }
-            found = []
+        if let address = NumericHost(name) { return [address] }
+        let settings = readSettings()
+        let usesLibraries = hasLibraries(settings) && !NameLookup.isLocalhost(name)
+        let found = usesLibraries ? try systemAddresses(of: name) : try lookup(settings).addresses(of: name)
+        var seen: Set<String> = []
+        return AddressOrder.sorted(found.map(\.withoutUnknownZone).filter { seen.insert($0.description).inserted }) {
+            try? NameServerSocket(to: $0, usesTCP: false).source
         }
-        // Otherwise the system asks a name server before the file.
-        let isFromFile = found.allSatisfy(listed.contains)
-        var seen: Set<NumericHost> = []
-        return (isFromFile ? found + listed : found).filter { seen.insert($0).inserted }
+    }
+
+    /// The one address at which a server listens. As in Go, IPv4 comes first, so that `localhost` serves 127.0.0.1.
+    package static func listeningAddress(of name: String) throws(Failure) -> NumericHost {
+        let found = try addresses(of: name.isEmpty ? "0.0.0.0" : name)
+        guard let address = found.first(where: { !$0.isVersion6 }) ?? found.first else { throw .noSuchHost }
+        return address
+    }
+
+    /// Every name that `address` resolves back to. A pod has one for each service that selects it.
+    package static func names(of address: NumericHost) -> [String] { (try? lookup().names(of: address)) ?? [] }
+
+    package static func lookup(_ settings: ResolverSettings = readSettings()) -> NameLookup {
+        NameLookup(settings, hosts: .read(), libraries: { HostLibraries.entries($0, settings) }) {
+            NameServerSocket.exchange($0, with: $1, timeout: settings.timeout)
+        }
+    }
+
+    package static func readSettings() -> ResolverSettings {
+        var name = [CChar](repeating: 0, count: Int(NI_MAXHOST))
+        gethostname(&name, name.count - 1)
+        var settings = ResolverSettings(
+            resolvConf: SystemFile.read("/etc/resolv.conf"), nsswitchConf: SystemFile.read("/etc/nsswitch.conf"),
+            hostName: String(validating: name.prefix { $0 != 0 }, as: UTF8.self) ?? "")
+        if settings.rotates { settings.servers.shuffle() }
+        return settings
+    }
+
+    /// Whether the system knows hosts that only its C library finds. A Go program asks that library then, too.
+    private static func hasLibraries(_ settings: ResolverSettings) -> Bool {
+        #if os(Linux)
+            !settings.libraries.isEmpty && !resolver_is_static()
+        #else
+            true
+        #endif
     }
 
     private static func systemAddresses(of name: String) throws(Failure) -> [NumericHost] {
@@ -38,50 +66,27 @@ package enum NameService {
         let status = getaddrinfo(name, nil, &hints, &list)
         guard status == 0, let first = list else { throw Failure(description: String(cString: gai_strerror(status))) }
         defer { freeaddrinfo(first) }
-        return sequence(first: first) { $0.pointee.ai_next }.compactMap { NumericHost($0.pointee) }
-    }
-
-    /// The C library gives up the search domains at one whose server refuses or is silent, and does not say so. Go goes on, so after
-    /// a failure they are asked one by one. The first comes last: it has had its turn, unless the library has misread the line.
-    private static func searching<Found>(
-        _ name: String, _ lookup: (String) throws(Failure) -> Found
-    ) throws(Failure) -> Found {
-        do {
-            return try lookup(name)
-        } catch {
-            guard !name.hasSuffix(".") else { throw error }
-            let search = SystemFile.lines(SystemFile.read("/etc/resolv.conf"))
-                .last { $0.first == "search" || $0.first == "domain" }
-            let domains = search?.dropFirst() ?? []
-            for domain in domains.dropFirst() + domains.prefix(1) {
-                let whole = "\(name).\(domain)"
-                if let found = try? lookup(whole.hasSuffix(".") ? whole : whole + ".") { return found }
-            }
-            throw error
+        return sequence(first: first) { $0.pointee.ai_next }.compactMap {
+            $0.pointee.ai_addr.flatMap { NumericHost($0) }
         }
     }
 
-    /// Every name that `address` resolves back to. The C library gives only the first PTR record, and a pod has one for each
-    /// service that selects it.
-    package static func names(of address: NumericHost) -> [String] {
-        let listed = HostsFile.read().names(of: address)
-        guard listed.isEmpty else { return listed }
-        return (try? DNSAnswer.pointers(in: query(address.reverseName, .pointer))) ?? []
-    }
-
-    /// The name servers' response.
-    static func query(_ name: String, _ type: DNSAnswer.RecordType) throws(Failure) -> [UInt8] {
-        try searching(name) { name throws(Failure) in
-            var response = [UInt8](repeating: 0, count: responseBytes)
-            let length = resolver_query(name, Int32(type.rawValue), &response, Int32(response.count))
-            guard length >= 0 else { throw Failure(description: String(cString: hstrerror(-length))) }
-            return Array(response[..<Int(length)])
-        }
-    }
-
-    /// Runs `lookup` where it holds up nobody else: a serial queue gets a thread of its own, however many others are blocked.
+    /// Runs `lookup` on a thread of its own, where it holds up nobody else; Dispatch has only 255. A caller that repeats a lookup
+    /// must share the one under way, or threads pile up while a name server is silent.
     package static func apart(_ lookup: @escaping @Sendable () -> Void) {
-        DispatchQueue(label: "lookup").async(execute: lookup)
+        let work = Unmanaged.passRetained(Work(run: lookup))
+        let isStarted = resolver_detach(
+            { argument in
+                argument.map { Unmanaged<Work>.fromOpaque($0).takeRetainedValue() }?.run()
+                return nil
+            }, work.toOpaque())
+        if !isStarted { DispatchQueue(label: "lookup").async(execute: work.takeRetainedValue().run) }
+    }
+
+    private final class Work {
+        let run: @Sendable () -> Void
+
+        init(run: @escaping @Sendable () -> Void) { self.run = run }
     }
 
     /// The same, with its result.

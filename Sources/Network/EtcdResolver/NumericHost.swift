@@ -3,7 +3,7 @@ import CEtcdResolver
 /// An IP address as a resolver gives it.
 package struct NumericHost: Hashable, Sendable, CustomStringConvertible {
     /// Four or sixteen.
-    private let bytes: [UInt8]
+    let bytes: [UInt8]
     /// The interface of a link-local address, with its `%`.
     private var zone = ""
 
@@ -16,9 +16,11 @@ package struct NumericHost: Hashable, Sendable, CustomStringConvertible {
         self.bytes = bytes
     }
 
-    init?(_ entry: addrinfo) {
-        guard let raw = UnsafeRawPointer(entry.ai_addr) else { return nil }
-        switch entry.ai_family {
+    init(bytes: [UInt8]) { self.bytes = bytes }
+
+    init?(_ socketAddress: UnsafePointer<sockaddr>) {
+        let raw = UnsafeRawPointer(socketAddress)
+        switch Int32(socketAddress.pointee.sa_family) {
         case AF_INET: bytes = withUnsafeBytes(of: raw.loadUnaligned(as: sockaddr_in.self).sin_addr) { Array($0) }
         case AF_INET6:
             let address = raw.loadUnaligned(as: sockaddr_in6.self)
@@ -26,6 +28,19 @@ package struct NumericHost: Hashable, Sendable, CustomStringConvertible {
             if address.sin6_scope_id != 0 { zone = "%\(address.sin6_scope_id)" }
         default: return nil
         }
+    }
+
+    package var isVersion6: Bool { bytes.count == 16 }
+
+    /// As in Go, a zone that names no interface is ignored. Hosts files are copied between machines with other interfaces.
+    var withoutUnknownZone: NumericHost {
+        guard !zone.isEmpty else { return self }
+        var hints = addrinfo()
+        hints.ai_flags = AI_NUMERICHOST
+        var list: UnsafeMutablePointer<addrinfo>?
+        guard getaddrinfo(description, nil, &hints, &list) == 0 else { return NumericHost(bytes: bytes) }
+        freeaddrinfo(list)
+        return self
     }
 
     /// The zone only says how to get there: a connection's source has none, and the system writes it as a number.

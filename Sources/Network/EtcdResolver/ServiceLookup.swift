@@ -1,7 +1,7 @@
 extension ServiceRecord {
     /// Queries the system's name servers for the SRV records of a service, such as `_etcd-client._tcp.example.com`.
     package static func records(of name: String) async throws -> [ServiceRecord] {
-        try await NameService.result { try DNSAnswer.services(in: NameService.query(name, .service)) }
+        try await NameService.result { try NameService.lookup().services(of: name) }
     }
 
     /// The client SRV records of a cluster: `_etcd-client-ssl._tcp`, and `_etcd-client._tcp` for members without TLS.

@@ -2,7 +2,7 @@ import CEtcdResolver
 
 /// A file of words and comments, such as `/etc/hosts` and `/etc/resolv.conf`.
 enum SystemFile {
-    /// Hosts files that block advertisements have a few megabytes. Lines beyond this are left to the C library.
+    /// Hosts files that block advertisements have a few megabytes. Lines beyond this are ignored.
     private static let maximumBytes = 16 << 20
 
     /// It is empty if it cannot be read.

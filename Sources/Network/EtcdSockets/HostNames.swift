@@ -68,6 +68,16 @@ public final class HostNames: @unchecked Sendable {
         }.nonisolated()
     }
 
+    /// ``connect(_:host:port:)`` for a single connection, from any thread. `loop` is that of the bootstrap.
+    package static func connect(
+        _ bootstrap: ClientBootstrap, on loop: any EventLoop, host: String, port: Int
+    ) -> EventLoopFuture<any Channel> {
+        if let address = try? SocketAddress(ipAddress: host, port: port) { return bootstrap.connect(to: address) }
+        let names = HostNames(loop: loop)
+        let answer = Answer(addresses: loop.flatSubmit { names.addresses(of: host, port) })
+        return bootstrap.resolver(answer).connect(host: host, port: port).always { _ in names.stop() }
+    }
+
     /// The addresses of a name.
     func addresses(of host: String, _ port: Int) -> EventLoopFuture<[SocketAddress]> {
         let name = Name(host: host, port: port)

@@ -60,8 +60,7 @@ package final class ClientTLS: Sendable {
     ) throws -> @Sendable () throws -> [any ChannelHandler] {
         let materials = try source(settings, texts, protocols).current()
         materials.verifier?.prepare()
-        // Only names are sent to the server (SNI), without a trailing dot.
-        let told = HostAddress(name) == nil ? String(name.dropLast(name.hasSuffix(".") ? 1 : 0)) : nil
+        let told = ServerNameIndication.name(for: name)
         return {
             let reporter = FailureReporter()
             guard let verifier = materials.verifier else {

@@ -23,8 +23,7 @@ public final class TLSDialler: Sendable {
     public func secure(_ channel: any Channel, host: String, timeout: TimeAmount) throws {
         let materials = source.current()
         let name = settings.serverName.isEmpty ? host : settings.serverName
-        // Only names are sent to the server (SNI), never addresses.
-        let told = HostAddress(name) == nil && !name.isEmpty ? name : nil
+        let told = ServerNameIndication.name(for: name)
         let gate = DiallerGate(
             promise: channel.eventLoop.makePromise(of: Void.self), timeout: timeout,
             skipsVerification: materials.verifier == nil)

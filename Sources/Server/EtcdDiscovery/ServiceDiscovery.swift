@@ -47,7 +47,8 @@ package enum ServiceDiscovery {
         var number = 0
         for part in found {
             for (record, address) in part.records {
-                let host = record.target.contains(":") ? "[\(record.target)]" : record.target
+                // Member IDs follow from these URLs, which etcd writes without the final dot.
+                let host = record.target.dropLast(record.target.hasSuffix(".") ? 1 : 0)
                 let url = "\(part.scheme)://\(host):\(record.port)"
                 let place = "\(address):\(record.port)"
                 guard let scheme = own[place] else {

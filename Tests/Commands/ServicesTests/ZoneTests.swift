@@ -201,18 +201,19 @@ import Testing
         let (four, six) = (try #require(IPAddress("10.0.0.1")), cached.compactMap { IPAddress($0) })
         hosts.count(name, 1)
         _ = hosts.found([four] + six, for: name, at: start)
-        let (answer, isPartial) = HostLookups.lookUp(had: [four] + six) { $0 == AF_INET ? nil : six }
+        let (answer, isPartial) = HostLookups.combine((nil, six), had: [four] + six)
         _ = hosts.found(answer, isPartial: isPartial, for: name, at: start + .seconds(65))
         #expect(hosts.addresses(of: name) == [four] + six)
         let isLost = hosts.found(answer, isPartial: isPartial, for: name, at: start + HostTable.maximumStaleness)
         #expect(isLost && hosts.addresses(of: name) == six)
     }
 
-    @Test(arguments: [AF_INET, AF_INET6]) func anEmptyAnswerForOneFamilyHidesNoFailureOfAFirstLookup(failing: Int32) {
-        #expect(HostLookups.lookUp(had: []) { $0 == failing ? nil : [] }.addresses == nil)
-        #expect(HostLookups.lookUp(had: []) { _ in [] }.addresses == [])
-        let recovered = [IPAddress("10.0.0.1")!]
-        #expect(HostLookups.lookUp(had: []) { $0 == failing ? recovered : [] }.addresses == recovered)
+    @Test func anEmptyAnswerForOneFamilyHidesNoFailureOfAFirstLookup() {
+        #expect(HostLookups.combine((nil, []), had: []).addresses == nil)
+        #expect(HostLookups.combine(([], nil), had: []).addresses == nil)
+        #expect(HostLookups.combine(([], []), had: []).addresses == [])
+        let found = [IPAddress("10.0.0.1")!]
+        #expect(HostLookups.combine((found, nil), had: []) == (found, false))
     }
 
     @Test func namesThatKeepFailingTakeFewLookupsAndComeLast() throws {

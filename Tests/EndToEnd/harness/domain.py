@@ -22,6 +22,8 @@ from pathlib import Path
 DOMAIN = "cluster.test"
 # The same, for those whose resolv.conf has the rest.
 SHORT = "cluster"
+# Every name in this domain has an address at which nobody listens.
+WILDCARD = "wild.test"
 PEER_PORTS = (2380, 2480, 2580)
 CLIENT_PORTS = (2379, 2479, 2579)
 SUFFIX = "dev"
@@ -48,6 +50,8 @@ class Domain(socketserver.BaseRequestHandler):
         ports = SERVICES.get(name, ()) if kind == 33 else ()
         if ports:
             records = [struct.pack(">HHH", 0, 0, port) + encoded(f"m{number}.{DOMAIN}") for number, port in enumerate(ports)]
+        elif name.endswith(WILDCARD) and kind == 1:
+            records = [bytes([127, 0, 0, 9])]
         elif name.endswith(DOMAIN) and name.startswith("m") and kind == 1:
             records = [bytes([127, 0, 0, 1])]
         known = bool(records) or name.startswith("m")
@@ -152,6 +156,8 @@ def main() -> int:
         if healthy < len(binaries):
             for number in range(len(binaries)):
                 print((directory / f"log-{number}").read_text()[-3000:], file=sys.stderr)
+        # A record's target is a whole name, to which no search domain applies.
+        resolver.write_text(f"nameserver 127.0.0.1\nsearch {WILDCARD}\noptions ndots:5\n")
         lines = [line for line in ended.stderr.splitlines() if not line.startswith("{")]
         print(json.dumps({"healthy": healthy, "refusal": lines[-1] if lines else "", "etcdctl": found_by_etcdctl(tls) if healthy else "",
                           "client": found_by_client(tls) if healthy else "",

@@ -373,7 +373,7 @@ private struct Service {
     }
 
     @Test func everyLineOfTheHostsFileCounts() throws {
-        let text = "# 10.0.0.9 a\n10.0.0.1\tA b # c\r\nnonsense a\n\nfd00:0::1 a.\n10.0.0.1 d"
+        let text = "# 10.0.0.9 a\n10.0.0.1\tA b # c\r\nnonsense a\n\nfd00:0::1 a\n10.0.0.1 d"
         let hosts = HostsFile(Array(text.utf8))
         #expect(hosts.addresses(of: "a").map(\.description) == ["10.0.0.1", "fd00::1"])
         #expect(hosts.addresses(of: "c").isEmpty)
@@ -394,7 +394,7 @@ private struct Service {
             record([0, 1, 0, 9, 0x09, 0x4c] + name("c")),
         ])
         let records = try DNSAnswer.services(in: bytes)
-        #expect(records.map(\.target) == ["c", "a.x", "b.x"])
+        #expect(records.map(\.target) == ["c.", "a.x.", "b.x."])
         #expect(records.allSatisfy { $0.port == 2380 })
     }
 
@@ -448,7 +448,7 @@ private struct Service {
                 "_etcd-server-ssl._tcp.x", "_etcd-server._tcp.x",
             ])
         func record(_ host: String, _ port: Int) -> ServiceRecord {
-            ServiceRecord(priority: 0, weight: 0, port: port, target: host)
+            ServiceRecord(priority: 0, weight: 0, port: port, target: host + ".")
         }
         let found = [
             ServiceDiscovery.Found(

@@ -2,7 +2,7 @@
 {{- /* Claims outlast the StatefulSet, so this also holds for an installation after `helm uninstall`. */}}
 {{- range untilStep (int .Values.members) 5 1 }}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}
-{{- fail "members: there are claims of five, and the others would stay voters. Set 5, or first remove two with `etcdctl member remove`, `kubectl scale` the StatefulSet, and delete their claims" }}
+{{- fail (printf "members: %s-%d has a claim, and might stay a voter. Set 5; or `etcdctl member remove` it if `member list` shows it, `kubectl scale` the StatefulSet to 3, and delete the claim" $name .) }}
 {{- end }}
 {{- end }}
 {{- if and (hasPrefix "file:" .Values.backup.url) (not .Values.backup.claim) }}
@@ -58,6 +58,8 @@ spec:
             - run
             # As a variable, it would bind every etcdctl in the pod, and `snapshot save` takes one endpoint.
             - --endpoints={{ include "etcd.endpoints" . }}
+            # A pod that `kubectl scale` adds must not become a voter.
+            - --listed-only
             {{- if .Values.bootstrap }}
             - --bootstrap-expect={{ int .Values.members }}
             {{- end }}

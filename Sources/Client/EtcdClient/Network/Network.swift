@@ -9,6 +9,14 @@ final class Network: Surroundings {
     private let configuration: Configuration
     private let protocolName: String
     private let proxies: Proxies
+    /// Who waits for each lookup under way. A dial gives up long before a lookup at silent name servers does.
+    /// Only the event loop touches it.
+    nonisolated(unsafe) private var lookups: [Lookup: [(Result<[any Route], EtcdError>) -> Void]] = [:]
+
+    private struct Lookup: Hashable {
+        var endpoint: Endpoint
+        var isTunnelled: Bool
+    }
 
     init(
         on loop: any EventLoop, _ configuration: Configuration, speaking protocolName: String = "h2",
@@ -60,7 +68,12 @@ final class Network: Surroundings {
         _ found: @escaping (Result<[any Route], EtcdError>) -> Void
     ) {
         let tls = configuration.isSecure(endpoint) ? configuration.tls ?? TLS() : nil
-        let found = NIOLoopBound(found, eventLoop: loop)
+        let lookup = Lookup(endpoint: endpoint, isTunnelled: tunnel != nil)
+        lookups[lookup, default: []].append(found)
+        guard lookups[lookup]?.count == 1 else { return }
+        let found = NIOLoopBound(
+            { result in for waiting in self.lookups.removeValue(forKey: lookup) ?? [] { waiting(result) } },
+            eventLoop: loop)
         let work: @Sendable () -> Void = { [loop, protocolName] in
             let result = Result<[SocketRoute], any Error> {
                 let handlers = try tls?.dialling(host: endpoint.serverName, protocols: [protocolName])

@@ -1,7 +1,6 @@
 import EtcdDNS
-import EtcdSockets
+import EtcdResolver
 import EtcdThreads
-import Glibc
 import Logging
 import Synchronization
 
@@ -52,7 +51,7 @@ final class HostLookups: Sendable {
         // The zone itself knows the names inside it.
         let isNeeded = domain.withLock { $0.map { name.relative(to: $0) == nil } ?? false }
         let before = server.directory.withLock { $0[origin].catalog.hosts.addresses(of: name) }
-        let (addresses, isPartial) = Self.lookUp(had: before) { isNeeded ? Self.addresses(of: name, family: $0) : [] }
+        let (addresses, isPartial) = Self.combine(isNeeded ? Self.addresses(of: name) : ([], []), had: before)
         let isLost = server.directory.withLock {
             $0[origin].catalog.hosts.found(addresses, isPartial: isPartial, for: name, at: .now)
         }
@@ -62,45 +61,28 @@ final class HostLookups: Sendable {
         }
     }
 
-    /// Asked for both families, the C library hides that one has failed if the other has an answer, as from a cache. So a family
-    /// that disappears is asked for by itself, and both are if there is nothing.
-    static func lookUp(
-        had before: [IPAddress], ask: (_ family: Int32) -> [IPAddress]?
-    ) -> (addresses: [IPAddress]?, isPartial: Bool) {
-        guard var found = ask(AF_UNSPEC) else { return (nil, false) }
-        if before.isEmpty, found.isEmpty {
-            guard let four = ask(AF_INET), let six = ask(AF_INET6) else { return (nil, false) }
-            found = four + six
-        }
-        var isPartial = false
-        for (family, isVersion6) in [(AF_INET, false), (AF_INET6, true)] {
-            func isOfFamily(_ address: IPAddress) -> Bool { address.isVersion6 == isVersion6 }
-            guard before.contains(where: isOfFamily), !found.contains(where: isOfFamily) else { continue }
-            if let more = ask(family) { found += more.filter(isOfFamily) } else { isPartial = true }
-        }
-        return (found, isPartial)
+    /// The addresses of IPv4 and of IPv6; nil where the lookup has failed.
+    typealias Families = (version4: [IPAddress]?, version6: [IPAddress]?)
+
+    /// A family whose lookup has failed matters if the name had addresses of it, or if nothing at all is known.
+    static func combine(_ families: Families, had before: [IPAddress]) -> (addresses: [IPAddress]?, isPartial: Bool) {
+        let (four, six) = families
+        let found = (four ?? []) + (six ?? [])
+        let isPartial = before.contains { ($0.isVersion6 ? six : four) == nil }
+        let hasFailed = before.isEmpty ? four == nil || six == nil : isPartial
+        return found.isEmpty && hasFailed ? (nil, false) : (found, isPartial)
     }
 
-    /// Nil if the resolver has failed. Empty if the name has none, or they hold only for this machine.
-    private static func addresses(of name: DNSName, family: Int32) -> [IPAddress]? {
-        // The C library matches no name with a final dot against the file. Debian lists the machine's own name there as 127.0.1.1.
-        let listed = Set(listedAddresses(of: "\(name)").filter { !isLocal($0) })
-        guard listed.isEmpty else { return listed.sorted().compactMap { IPAddress($0) } }
-        var hints = addrinfo()
-        hints.ai_family = family
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var list: UnsafeMutablePointer<addrinfo>?
-        // With the dot, no search domain is tried: the name means what it does as an SRV record's target.
-        let status = getaddrinfo("\(name).", nil, &hints, &list)
-        guard status == 0, let list else { return [EAI_AGAIN, EAI_FAIL, EAI_SYSTEM].contains(status) ? nil : [] }
-        defer { freeaddrinfo(list) }
-        let texts = sequence(first: list, next: { $0.pointee.ai_next }).compactMap { entry -> String? in
-            var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
-            getnameinfo(
-                entry.pointee.ai_addr, entry.pointee.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST)
-            return String(validating: text.prefix { $0 != 0 }, as: UTF8.self)
+    /// Without those that hold only for this machine: Debian lists its own name in `/etc/hosts` as 127.0.1.1.
+    private static func addresses(of name: DNSName) -> Families {
+        func usable(_ addresses: [NumericHost]) -> [IPAddress] {
+            Set(addresses.map(\.description)).filter { !isLocal($0) }.sorted().compactMap { IPAddress($0) }
         }
-        return texts.filter { !isLocal($0) }.compactMap { IPAddress($0) }
+        let listed = usable(HostsFile.read().addresses(of: "\(name)"))
+        guard listed.isEmpty else { return (listed.filter { !$0.isVersion6 }, listed.filter(\.isVersion6)) }
+        // No search domain is tried: the name means what it does as an SRV record's target.
+        let (four, six) = NameService.lookup().published("\(name)")
+        return (four.map(usable), six.map(usable))
     }
 
     private static func isLocal(_ address: String) -> Bool {

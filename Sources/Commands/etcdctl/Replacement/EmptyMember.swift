@@ -26,10 +26,7 @@ enum EmptyMember {
                     try listener.secure(channel, secured: { _ in try serve(channel, statement) }, refused: { _ in })
                 }
             }
-        if ["0.0.0.0", "::"].contains(url.host), let descriptor = try BothFamilies.bind(port: url.port) {
-            return try await bootstrap.withBoundSocket(descriptor).get()
-        }
-        return try await bootstrap.bind(host: url.host, port: url.port).get()
+        return try await bootstrap.serve(host: url.host, port: url.port)
     }
 
     /// What the member at `url` says, if it is empty.

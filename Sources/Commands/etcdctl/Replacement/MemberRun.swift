@@ -1,4 +1,5 @@
 import EtcdBackend
+import EtcdClient
 import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdDisk
@@ -11,13 +12,16 @@ import NIOCore
 enum MemberRun {
     private static let expected = Flag(
         "bootstrap-expect", nil, 0, "begin a new cluster if the --endpoints are this many members, all without data")
+    private static let listedOnly = Flag(
+        "listed-only", nil, false,
+        "without data, exit unless one of ETCD_ADVERTISE_CLIENT_URLS is among the --endpoints")
 
     /// Between two looks at the cluster while there is nothing to do.
     private static let pause = Duration.milliseconds(500)
 
     static let command = Command(
         cluster: "run", "[options]", "Runs etcd as a member, which first joins the cluster if it has no data",
-        flags: [expected.definition]
+        flags: [expected.definition, listedOnly.definition]
     ) { invocation in
         guard invocation.arguments.isEmpty else {
             throw CommandFailure(.badArguments, "member run takes the server's settings from ETCD_ variables only")
@@ -143,6 +147,16 @@ enum MemberRun {
                 hint: "Check ETCD_WAL_DIR. If the other members have the data, move this directory aside.")
         }
         let connection = try await Connection(invocation)
+        if invocation[listedOnly] {
+            let own = try Etcd.Endpoint.list(ProcessEnvironment.value("ETCD_ADVERTISE_CLIENT_URLS") ?? "").map(
+                \.address)
+            // A surplus pod would stay a voter after it is scaled away, and the next restart would cost the quorum.
+            guard connection.configuration.endpoints.contains(where: { own.contains($0.address) }) else {
+                throw CommandFailure(
+                    .error, "\(settings.wish.name) is not among the --endpoints, so it does not join",
+                    hint: "To add members, upgrade the chart with a larger `members`; do not use `kubectl scale`.")
+            }
+        }
         let founding = Founding(
             token: String(UInt64.random(in: .min ... .max), radix: 16),
             endpoints: connection.configuration.endpoints.map(\.description))
@@ -176,6 +190,7 @@ enum MemberRun {
     ) async throws -> [(String, String)]? {
         let wish = settings.wish
         var surveyor = try Surveyor(connection)
+        let lookups = LookupTimes(of: connection.configuration.endpoints, pause: pause)
         let began = ContinuousClock.now
         var (founding, replacement, said) = (founding, Replacement(wish), "")
         func say(_ text: String) {
@@ -183,7 +198,7 @@ enum MemberRun {
             said = text
         }
         while true {
-            let lookup = await surveyor.lookupTime()
+            let lookup = lookups.longest
             // Lookups may take half of a request's time.
             if lookup * 2 > surveyor.calls.timeout { surveyor = try Surveyor(connection, lookup: lookup * 2) }
             let statements = await surveyor.each(founding.endpoints) { [calls = surveyor.calls] in

@@ -1,4 +1,6 @@
 import EtcdClient
+import EtcdSockets
+import EtcdTLS
 import NIOCore
 import NIOPosix
 import NIOSSL
@@ -22,10 +24,10 @@ enum CertificateProbe {
             var configuration = TLSConfiguration.makeClientConfiguration()
             configuration.trustRoots = .certificates([])
             let context = try NIOSSLContext(configuration: configuration)
-            let name = (try? SocketAddress(ipAddress: host, port: port)) == nil ? host : nil
+            let name = ServerNameIndication.name(for: host)
             let (chains, sink) = AsyncStream.makeStream(of: [NIOSSLCertificate].self)
-            let bootstrap = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).channelInitializer {
-                channel in
+            let loop = MultiThreadedEventLoopGroup.singleton.next()
+            let bootstrap = ClientBootstrap(group: loop).channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let handler = try NIOSSLClientHandler(
                         context: context, serverHostname: name,
@@ -36,7 +38,7 @@ enum CertificateProbe {
                     try channel.pipeline.syncOperations.addHandler(handler)
                 }
             }
-            let channel = try await bootstrap.connect(host: host, port: port).get()
+            let channel = try await HostNames.connect(bootstrap, on: loop, host: host, port: port).get()
             defer { channel.close(promise: nil) }
             channel.closeFuture.whenComplete { _ in sink.finish() }
             return try period(of: await chains.first { _ in true } ?? [], isAuthority: false).get()

@@ -1,7 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
 import EtcdMessages
-import EtcdResolver
 
 /// Gathers ``ClusterFacts``. It asks all endpoints at once, so members that are frozen cost one timeout for each step.
 struct Surveyor: Sendable {
@@ -28,17 +27,6 @@ struct Surveyor: Sendable {
         given = connection.configuration.endpoints.map(\.description)
         metricsURLs = connection.invocation[Self.metricsFlag]
         for url in metricsURLs { _ = try connection.only(url) }
-    }
-
-    /// The longest that one of the given names takes to resolve. A dead name server adds seconds to every lookup.
-    func lookupTime() async -> Duration {
-        let times = await each(calls.connection.configuration.endpoints.map(\.address)) { address -> Duration in
-            guard case .host(let name, _) = address else { return .zero }
-            let start = ContinuousClock.now
-            let found = try? await NameService.result { try NameService.addresses(of: name) }
-            return found == nil ? .zero : .now - start
-        }
-        return times.max() ?? .zero
     }
 
     /// Who the members are, and which of them work.

@@ -1,6 +1,7 @@
 import EtcdCommandLine
 import EtcdMembership
 import EtcdMetrics
+import EtcdSockets
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
@@ -48,7 +49,7 @@ struct StandbyMetrics: Sendable {
                             try channel.pipeline.syncOperations.configureHTTPServerPipeline()
                             try channel.pipeline.syncOperations.addHandler(ScrapeHandler(registry))
                         }
-                    }.bind(host: url.host, port: url.port).get()
+                    }.serve(host: url.host, port: url.port)
             } catch {
                 throw CommandFailure(.error, "cannot listen at \(url.text): \(error)")
             }

@@ -1,4 +1,5 @@
 import CEtcdNGHTTP2
+import EtcdSockets
 import EtcdTLS
 import NIOCore
 import NIOPosix
@@ -69,7 +70,7 @@ public final class ClientConnection: Sendable {
     ) async throws -> ClientConnection {
         let name = host.contains(":") ? "[\(host)]" : host
         return try await connect(group, configuration, tls, host: host, authority: "\(name):\(port)") {
-            $0.connect(host: host, port: port)
+            HostNames.connect($0, on: $1, host: host, port: port)
         }
     }
 
@@ -78,14 +79,14 @@ public final class ClientConnection: Sendable {
         unixDomainSocketPath path: String, tls: TLSDialler? = nil, group: any EventLoopGroup,
         configuration: Configuration = Configuration()
     ) async throws -> ClientConnection {
-        try await connect(group, configuration, tls, host: "localhost", authority: "localhost") {
-            $0.connect(unixDomainSocketPath: path)
+        try await connect(group, configuration, tls, host: "localhost", authority: "localhost") { bootstrap, _ in
+            bootstrap.connect(unixDomainSocketPath: path)
         }
     }
 
     private static func connect(
         _ group: any EventLoopGroup, _ configuration: Configuration, _ tls: TLSDialler?, host: String,
-        authority: String, _ open: @escaping @Sendable (ClientBootstrap) -> EventLoopFuture<any Channel>
+        authority: String, _ open: @escaping @Sendable (ClientBootstrap, any EventLoop) -> EventLoopFuture<any Channel>
     ) async throws -> ClientConnection {
         let loop = group.next()
         let context = EventLoopContext(eventLoop: loop, readBatchEnded: nil)
@@ -99,7 +100,7 @@ public final class ClientConnection: Sendable {
                             try tls?.secure(channel, host: host, timeout: configuration.connectTimeout)
                             try channel.pipeline.syncOperations.addHandler(connection)
                         }
-                    })
+                    }, loop)
         }
         let opening = tls == nil ? connect() : TLSDialler.secured(on: loop, connect)
         let channel = try await opening.get()

@@ -181,7 +181,8 @@ public final class Server: Sendable {
     public func bind(
         host: String, port: Int, tls: TLSListener? = nil, for endpoint: Endpoint? = nil
     ) async throws -> SocketAddress {
-        try await listen(tls, endpoint ?? self.endpoint) { try await $0.bind(host: host, port: port).get() }
+        let address = try await SocketAddress.listening(host: host, port: port)
+        return try await listen(tls, endpoint ?? self.endpoint) { try await $0.bind(to: address).get() }
     }
 
     /// Listens on a Unix domain socket, replacing a socket file that was left behind.

@@ -2,6 +2,7 @@ import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdMembership
+import EtcdResolver
 import EtcdSockets
 import Glibc
 
@@ -55,25 +56,24 @@ final class ListeningSocket {
         if ["", "0.0.0.0", "::"].contains(url.host), try bindToBothFamilies() { return }
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        hints.ai_flags = AI_PASSIVE
+        hints.ai_flags = AI_PASSIVE | AI_NUMERICHOST
         var found: UnsafeMutablePointer<addrinfo>?
-        let host = url.host.isEmpty ? nil : url.host
-        let result = lookUpAddresses(host, String(url.port), &hints, &found)
-        guard result == 0, let first = found else {
+        let result = getaddrinfo(try numericHost(), String(url.port), &hints, &found)
+        guard result == 0, let chosen = found else {
             throw StartError("listen tcp \(url.authority): \(String(cString: gai_strerror(result)))")
         }
         defer { freeaddrinfo(found) }
-        // IPv4 comes first, because clients have always reached `localhost` that way.
-        var candidates: [UnsafeMutablePointer<addrinfo>] = []
-        var next: UnsafeMutablePointer<addrinfo>? = first
-        while let candidate = next {
-            candidates.append(candidate)
-            next = candidate.pointee.ai_next
-        }
-        let chosen = candidates.first { $0.pointee.ai_family == AF_INET } ?? first
         try openTCP(family: chosen.pointee.ai_family)
         guard Glibc.bind(descriptor, chosen.pointee.ai_addr, chosen.pointee.ai_addrlen) == 0 else {
             throw failure("bind")
+        }
+    }
+
+    private func numericHost() throws(StartError) -> String {
+        do {
+            return try NameService.listeningAddress(of: url.host).description
+        } catch {
+            throw StartError("listen tcp \(url.authority): lookup \(url.host): \(error)")
         }
     }
 
