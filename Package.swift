@@ -593,7 +593,7 @@ let toolTargets = place(
 let toolTests = place(
     [
         tests("LinearizabilityTests", ["Linearizability", "TestSupport"]),
-        tests("SimulationTests", ["EtcdDisk", "Simulation"]),
+        tests("SimulationTests", ["EtcdBackup", "EtcdDisk", "Simulation"]),
     ], in: "Tests/Tools")
 
 let testSupport = place([library("GenuineEtcd"), library("TestSupport")], in: "Tests/Support")

@@ -21,8 +21,15 @@ struct Succession {
             throw catalog.refusal("timeline \(other) is not known to continue this standby's history")
         }
         var chosen = relatives?.successors.first { $0.line.number == wanted }
+        var absence: BackupError?
         if relatives == nil || wanted.map(findings.ownNumbers.contains) == false {
-            chosen = try catalog.line(for: .newest, number: wanted)
+            do {
+                chosen = try catalog.line(for: .newest, number: wanted)
+            } catch {
+                // A mistyped number must not keep the standby from learning that it has the newest state.
+                guard catalog.tips(among: heirs).map(\.line) == [relatives?.own?.line] else { throw error }
+                absence = error
+            }
         }
         let tips = catalog.tips(among: chosen.map { catalog.heirs(of: $0.end) } ?? heirs)
         guard let next = tips.count == 1 ? tips.first : chosen ?? relatives?.own else {
@@ -36,7 +43,9 @@ struct Succession {
         }
         mayGoOn = unproven != nil
         let rival = wanted == nil ? relatives?.rival(in: catalog, earlier: findings.earlier ?? []) : nil
-        if let wanted, findings.reusedNumbers.contains(wanted) {
+        if let absence {
+            doubt = absence
+        } else if let wanted, findings.reusedNumbers.contains(wanted) {
             // The flag may be as old as the standby, or come from today's list.
             doubt = catalog.refusal(
                 "--timeline \(wanted) has named this standby's history, and since then another; use --timeline "
