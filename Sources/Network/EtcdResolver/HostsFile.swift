@@ -1,27 +1,39 @@
+import Synchronization
+
 /// The entries of `/etc/hosts`. As in Go, every line that matches counts.
-package struct HostsFile {
-    private let lines: [(address: NumericHost, names: [String])]
+package struct HostsFile: Sendable {
+    /// A start looks up every name of its certificates, and a file that blocks advertisements takes a second to parse.
+    private static let lastRead = Mutex((text: [UInt8](), file: HostsFile([])))
+
+    /// In the order of their lines.
+    private(set) var addresses: [NumericHost] = []
+    private var addressesByName: [String: [NumericHost]] = [:]
+    private var namesByAddress: [NumericHost: [String]] = [:]
 
     /// Lines that do not begin with an address are skipped.
     package init(_ text: [UInt8]) {
-        lines = SystemFile.lines(text).compactMap { words in
-            words.first.flatMap(NumericHost.init).map { ($0, Array(words.dropFirst())) }
+        for words in SystemFile.lines(text) {
+            guard let address = words.first.flatMap(NumericHost.init) else { continue }
+            addresses.append(address)
+            namesByAddress[address, default: []] += words.dropFirst()
+            for name in Set(words.dropFirst().map(Self.canonical)) {
+                addressesByName[name, default: []].append(address)
+            }
         }
     }
 
     /// The system's file, which is empty if it cannot be read.
-    package static func read() -> HostsFile { HostsFile(SystemFile.read("/etc/hosts")) }
-
-    var addresses: [NumericHost] { lines.map(\.address) }
-
-    package func addresses(of name: String) -> [NumericHost] {
-        let wanted = Self.canonical(name)
-        return lines.filter { $0.names.contains { Self.canonical($0) == wanted } }.map(\.address)
+    package static func read() -> HostsFile {
+        let text = SystemFile.read("/etc/hosts")
+        return lastRead.withLock { last in
+            if last.text != text { last = (text, HostsFile(text)) }
+            return last.file
+        }
     }
 
-    package func names(of address: NumericHost) -> [String] {
-        lines.filter { $0.address == address }.flatMap(\.names)
-    }
+    package func addresses(of name: String) -> [NumericHost] { addressesByName[Self.canonical(name)] ?? [] }
+
+    package func names(of address: NumericHost) -> [String] { namesByAddress[address] ?? [] }
 
     /// A final dot changes only a single label: `db` may be short for a name, and `db.` is not.
     private static func canonical(_ name: String) -> String {
