@@ -153,8 +153,9 @@ enum MemberRun {
             // A surplus pod would stay a voter after it is scaled away, and the next restart would cost the quorum.
             guard connection.configuration.endpoints.contains(where: { own.contains($0.address) }) else {
                 throw CommandFailure(
-                    .error, "\(settings.wish.name) is not among the --endpoints, so it does not join",
-                    hint: "To add members, upgrade the chart with a larger `members`; do not use `kubectl scale`.")
+                    .error,
+                    "\(settings.wish.name) is not among the --endpoints, so it does not join; to add members, upgrade the chart "
+                        + "with a larger `members` instead of using `kubectl scale`")
             }
         }
         let founding = Founding(
