@@ -219,7 +219,7 @@ def test_bases_are_confirmed_although_every_write_is_compacted_at_once(cluster_w
     assert "intact" in succeeds("backup", "verify", url)
 
 
-def test_the_duty_moves_without_a_gap_and_three_members_are_restored(cluster_with, url, directory):
+def test_the_writer_changes_without_a_gap_and_three_members_are_restored(cluster_with, url, directory):
     cluster = cluster_with("ours", "ours", "ours", backup_url=url)
     backed_up(cluster.leader())
     with Load(cluster, clients=2) as load:

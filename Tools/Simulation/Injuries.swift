@@ -202,8 +202,8 @@ final class Injuries {
 
     /// A member has logged that no majority shows who is right. If that is still so long after the trouble has ended, because the
     /// third needs a snapshot, the operator has the wrong one repaired.
-    func disputed(by witness: SimulatedMachine) {
-        world.recorder.check(!injured.isEmpty, "m\(witness.number) finds that healthy members differ")
+    func disputed(by member: SimulatedMachine) {
+        world.recorder.check(!injured.isEmpty, "m\(member.number) finds that healthy members differ")
         callOperator(if: { true })
     }
 
@@ -266,11 +266,11 @@ final class Injuries {
 
     /// `donor` is about to send its store for a repair that began at `start`.
     func donates(_ donor: MemberProcess, forRepairFrom start: Int64) {
-        let witnesses = hashesGiven[donor.machine.number, default: [:]].values.count { $0 >= start }
+        let agreeing = hashesGiven[donor.machine.number, default: [:]].values.count { $0 >= start }
         // A voter may have been added since the hashes were asked for.
         let voters = min(donor.core.confState.voters.count, world.settings.members)
         world.recorder.check(
-            2 * (witnesses + 1) > voters, "m\(donor.machine.number) gives its store for a repair without a majority")
+            2 * (agreeing + 1) > voters, "m\(donor.machine.number) gives its store for a repair without a majority")
     }
 
     /// Runs `install`, which returns where the damaged file has gone.

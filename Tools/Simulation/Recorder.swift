@@ -24,7 +24,7 @@ final class Recorder {
         case failedOver, waitedForMemory
         case transferResumed, transferExpired
         case clientLog, lockTaken
-        case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
+        case backupLineBegun, backupTakenOver, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
         case backupReplayed, backupVerified, standbyCompared, backupClusterRestored, backupTimeRestored
         case majorityLost, decisionNeeded, wrongSnapshotDropped
         case operated, replacementJudged, endedWithLeader

@@ -4,7 +4,7 @@ import Linearizability
 /// A client that reads and writes a few keys: unique values, so that each read tells which write it saw.
 ///
 /// Every answer is held against the model at the answer's revision; and a linearizable one, or a write, must not be older
-/// than what anyone had been told before it was asked. With revisions as witnesses that is all of linearizability.
+/// than what anyone had been told before it was asked. Since revisions give the order, that is all of linearizability.
 final class RegisterClient: SimulatedClient {
     private var lastValue = 0
     /// What this client saw last of each key, for comparisons.

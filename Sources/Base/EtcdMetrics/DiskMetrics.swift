@@ -16,7 +16,7 @@ package final class DiskMetrics: Sendable {
     package let defragmentationPause: Histogram
     package let scrubbedBytes: Counter
     package let scrubPasses: Counter
-    package let isDetached: Gauge
+    package let hasLostFiles: Gauge
     /// The time to encode a Raft snapshot.
     package let snapshotEncoding: Histogram
     /// The time to sync its file.
@@ -64,8 +64,8 @@ package final class DiskMetrics: Sendable {
             "swift_etcd_disk_backend_scrub_bytes_total", "Bytes of the backend that the scrub has read.")
         scrubPasses = registry.counter(
             "swift_etcd_disk_backend_scrub_passes_total", "How often the scrub has verified the whole backend.")
-        isDetached = registry.gauge(
-            "swift_etcd_disk_backend_detached", "Whether the open backend is no longer in the data directory.")
+        hasLostFiles = registry.gauge(
+            "swift_etcd_disk_backend_detached", "Whether the open WAL or backend is no longer in the data directory.")
         snapshotEncoding = registry.histogram(
             "etcd_debugging_snap_save_marshalling_duration_seconds",
             "The marshalling cost distributions of save called by snapshot.", bounds: Buckets.disk)

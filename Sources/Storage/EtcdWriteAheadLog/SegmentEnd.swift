@@ -50,7 +50,7 @@ struct SegmentEnd {
         var previous: UInt32?
         var commits = false
         // Right behind a hole, the checksum that a hard state continues is lost. The next record vouches for it then.
-        var needsWitness = false
+        var needsNextRecord = false
         while position + Frame.headerSize <= segment.size, position - lastFound < Self.maximumHole {
             guard let head = try head(at: position), try field(at: position) == Frame.header(head.length) else {
                 (previous, commits) = (nil, false)
@@ -60,11 +60,11 @@ struct SegmentEnd {
                 if !isHole { lastFound = position }
                 continue
             }
-            if commits, !needsWitness { return true }
+            if commits, !needsNextRecord { return true }
             if commits, let previous, try checkedData(of: head, at: position, after: previous) != nil { return true }
             commits = false
             if head.type == .state {
-                needsWitness = previous == nil
+                needsNextRecord = previous == nil
                 let state = try data(of: head, at: position)
                 let isSound = previous.map { CRC32C.update($0, state) == head.crc } ?? true
                 commits = isSound && ((try? HardState(decoding: state))?.commit ?? 0) > index

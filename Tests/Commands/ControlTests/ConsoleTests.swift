@@ -63,8 +63,8 @@ struct ConsoleTests {
     @Test(arguments: [
         (MemberMetrics.Backup?.none, "note", "No member reports"),
         (.init(age: 1, revision: 0), "note", "Nothing is restorable yet."),
-        (.init(age: 1, revision: 69, isOnDuty: true), "ok", "Restorable up to revision 69. b writes it."),
-        (.init(age: 90, revision: 12, isOnDuty: true), "critical", "The changes of the last 90 s"),
+        (.init(age: 1, revision: 69, isWriter: true), "ok", "Restorable up to revision 69. b writes it."),
+        (.init(age: 90, revision: 12, isWriter: true), "critical", "The changes of the last 90 s"),
     ])
     func theBackupCountsForTheVerdict(backup: MemberMetrics.Backup?, level: String, text: String) throws {
         var facts = ClusterFacts.healthy()
@@ -75,10 +75,10 @@ struct ConsoleTests {
     }
 
     @Test(arguments: [false, true])
-    func oneMembersBackupDoesNotHideAnothersFailure(isOnDuty: Bool) {
+    func oneMembersBackupDoesNotHideAnothersFailure(isWriter: Bool) {
         var facts = ClusterFacts.healthy()
-        facts.metrics(1) { $0.backup = .init(age: 0, revision: 69, isOnDuty: true) }
-        facts.metrics(2) { $0.backup = .init(age: 90, revision: 12, isOnDuty: isOnDuty) }
+        facts.metrics(1) { $0.backup = .init(age: 0, revision: 69, isWriter: true) }
+        facts.metrics(2) { $0.backup = .init(age: 90, revision: 12, isWriter: isWriter) }
         let findings = ClusterOverview(Diagnosis(facts, commands: CommandWriter())).findings.filter {
             $0.check == "backup"
         }

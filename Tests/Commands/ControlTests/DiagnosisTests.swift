@@ -374,7 +374,7 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
         },
         Case("a few slow fsyncs", [], exit: 0) { $0.metrics(1) { $0.logSyncs.buckets = [0.128: 20, .infinity: 23] } },
         Case("a member has lost its directory", ["critical disks 2"], exit: 2) {
-            $0.metrics(2) { $0.isDetached = true }
+            $0.metrics(2) { $0.hasLostFiles = true }
         },
         Case("a member was repaired", ["warning disks 2"], exit: 1) { $0.metrics(2) { $0.damagedFiles = 1 } },
         Case("a certificate lasts a month", [], exit: 0) { $0.metrics(2) { $0.certificates = ["p": 1_802_600_000] } },

@@ -40,12 +40,12 @@ import Testing
         return line
     }
 
-    /// Lets the member on duty work for three rounds, and returns whether it asks for a base.
+    /// Lets the writer work for three rounds, and returns whether it asks for a base.
     @discardableResult
     private func keepUp(_ line: BackupLine, at hour: UInt64, clock: Int64, interval: Int64 = .max) throws -> Bool {
         var upkeep = Upkeep(pace: site.pace, baseInterval: interval, retention: Self.retention)
         let position = Shipper.Position(
-            line: line, end: try site.archive.end(of: line).end, isOnDuty: true,
+            line: line, end: try site.archive.end(of: line).end, isWriter: true,
             odometer: Odometer(reading: Int64(hour) * Self.hour))
         for now in stride(from: 0, to: 3 * site.pace.round, by: 100) {
             switch upkeep.next(position, now: now, timeOfDay: clock * Self.hour * 1_000_000) {
@@ -70,7 +70,7 @@ import Testing
         let own = try line(1, "a", 1...301)
         var upkeep = Upkeep(pace: site.pace, baseInterval: .max, retention: Self.retention)
         let position = Shipper.Position(
-            line: own, end: Moment(index: seen), isOnDuty: true, odometer: Odometer(reading: 301 * Self.hour))
+            line: own, end: Moment(index: seen), isWriter: true, odometer: Odometer(reading: 301 * Self.hour))
         for now in stride(from: 0, to: site.pace.round, by: 100) {
             guard case .store(let request) = upkeep.next(position, now: now, timeOfDay: 0) else { break }
             upkeep.finish(site.archive.perform(request), now: now)
@@ -81,7 +81,7 @@ import Testing
     @Test(arguments: [(0, 0), (3, 3), (999, 60)] as [(Int64, Int64)])
     func aBaseWaitsUpToAMinuteForAnotherClock(probedAt: Int64, savedAt: Int64) throws {
         let position = Shipper.Position(
-            line: try line(1, "a", 1...1), end: Moment(index: 1), isOnDuty: true, odometer: Odometer())
+            line: try line(1, "a", 1...1), end: Moment(index: 1), isWriter: true, odometer: Odometer())
         site.store.objects = site.store.objects.filter { !$0.key.contains("/base/") }
         var upkeep = Upkeep(pace: site.pace, baseInterval: .max, retention: 0)
         let saved = stride(from: Int64(0), to: 99_000, by: 100).first { now in
@@ -103,7 +103,7 @@ import Testing
         site.store.objects = site.store.objects.filter { !$0.key.contains("2/base/") }
         var (upkeep, attempts) = (Upkeep(pace: site.pace, baseInterval: .max, retention: Self.retention), 0)
         let position = Shipper.Position(
-            line: own, end: Moment(index: 20), isOnDuty: true,
+            line: own, end: Moment(index: 20), isWriter: true,
             odometer: Odometer(reading: 7 * Self.hour + Self.retention - 600_000))
         for now in stride(from: Int64(0), to: 660_000, by: 100) {
             switch upkeep.next(position, now: now, timeOfDay: 0) {

@@ -36,7 +36,7 @@ import Testing
         site.run(2, leader)
         site.run(2, follower)
         #expect(try site.lines() == ["1:bcde"])
-        #expect(follower.shipper.position?.isOnDuty == false)
+        #expect(follower.shipper.position?.isWriter == false)
     }
 
     @Test func noLineIsBegunWhereOneWasRemovedSinceTheSurvey() throws {
@@ -154,7 +154,7 @@ import Testing
             let moment = Moment(index: UInt64(now + 3), time: now * 1_000_000)
             var header = BackupHeader()
             header.end = moment
-            switch upkeep.next(.init(line: line, end: moment, isOnDuty: true), now: now, timeOfDay: moment.time) {
+            switch upkeep.next(.init(line: line, end: moment, isWriter: true), now: now, timeOfDay: moment.time) {
             case nil: break
             case .saveBase: upkeep.finish(.saved(header, bytes: 1), now: now)
             case .store(.list): upkeep.finish(.listed(files, infos), now: now)

@@ -227,12 +227,12 @@ final class SimulatedBackup {
             switch note {
             case .beganLine(let number, let moment, _):
                 recorder.note(.backupLineBegun, machine, UInt64(number), moment.index)
-            case .duty(true): recorder.note(.backupDutyTaken, machine)
+            case .writing(true): recorder.note(.backupTakenOver, machine)
             case .savedBase(let name, let moment): recorder.note(.backupBaseSaved, machine, moment.index, 0, 0, name)
             case .removed(let files): recorder.note(.backupFilesRemoved, machine, UInt64(files))
             case .failed(let reason): recorder.note(.backupFailed, machine, 0, 0, 0, reason)
             case .unusable(let error): recorder.note(.backupFailed, machine, 1, 0, 0, "\(error)")
-            case .joinedLine, .droppedEncryption, .duty, .wrote: break
+            case .joinedLine, .droppedEncryption, .writing, .wrote: break
             }
         }
     }

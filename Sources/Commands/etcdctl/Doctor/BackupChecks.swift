@@ -6,10 +6,10 @@ extension Examination {
     mutating func backup() {
         let backups = view.members.compactMap { member in member.metrics?.backup.map { (member: member, state: $0) } }
         // Only writers read files back. One that is cut off from the store is no emergency while another writes.
-        guard let age = backups.filter(\.state.isOnDuty).map(\.state.age).min() ?? backups.map(\.state.age).min(),
+        guard let age = backups.filter(\.state.isWriter).map(\.state.age).min() ?? backups.map(\.state.age).min(),
             let revision = backups.map(\.state.revision).max()
         else { return }
-        let writer = backups.first { $0.state.isOnDuty }.map { "\($0.member.label) writes it." }
+        let writer = backups.first { $0.state.isWriter }.map { "\($0.member.label) writes it." }
         let restorable = revision > 0 ? "Restorable up to revision \(revision)." : "Nothing is restorable yet."
         let hasHoles = backups.contains { $0.state.holes > 0 }
         if hasHoles {

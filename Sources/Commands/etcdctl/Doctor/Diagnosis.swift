@@ -99,7 +99,7 @@ struct Examination {
         // Dropping history, changing members or moving the leader could destroy the right data, or spread the wrong one.
         let differ = !stores.sides.isEmpty || facts.aliases.contains { !StoreComparison($0.facts).sides.isEmpty }
         let waits = check != .hashes && !commands.isEmpty && (differ || !view.undecided.isEmpty)
-        let text = waits ? "\(text) But first mend the difference between the members' data." : text
+        let text = waits ? "\(text) But first fix the difference between the members' data." : text
         findings.append(
             .init(check: check, level: level, member: member?.id, text: text, commands: waits ? [] : commands))
     }

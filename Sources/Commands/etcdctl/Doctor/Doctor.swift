@@ -10,7 +10,7 @@ enum Doctor {
         "timeout for comparing hashes, for which members read their whole store")
 
     static let command = Command(
-        cluster: "doctor", "", "Says what is wrong with the cluster, or will be soon, and how to mend it",
+        cluster: "doctor", "", "Says what is wrong with the cluster, or will be soon, and how to fix it",
         flags: [skip.definition, hashTimeout.definition, Surveyor.metricsFlag.definition]
     ) { invocation in
         guard invocation.arguments.isEmpty else { throw CommandFailure(.badArguments, "doctor takes no arguments") }

@@ -18,7 +18,7 @@ extension Examination {
 
     mutating func disks() {
         for (member, metrics) in known("metrics", hint: Self.metricsHint, { $0.isUnderRepair ? nil : $0.metrics }) {
-            if metrics.isDetached {
+            if metrics.hasLostFiles {
                 add(
                     .critical, member,
                     "The WAL, database or data directory of \(member.label) was moved, removed or replaced, so its next start "

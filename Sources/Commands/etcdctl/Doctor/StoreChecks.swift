@@ -37,7 +37,7 @@ extension Examination {
             switch kind {
             // Nothing can be compacted, and disarming clears all alarms.
             case "NOSPACE" where alarms["CORRUPT"] != nil:
-                add(.critical, only, "\(lead). Mend CORRUPT first, and run the doctor again.")
+                add(.critical, only, "\(lead). Fix CORRUPT first, and run the doctor again.")
             case "NOSPACE" where view.isListed && view.members.allSatisfy(Self.hasRoom):
                 add(
                     .critical, only,

@@ -30,7 +30,7 @@ struct MemberMetrics: Equatable, Sendable {
     /// How many files repairs have set aside.
     var damagedFiles = 0
     /// Whether the WAL or database that the member has open is no longer in its data directory.
-    var isDetached = false
+    var hasLostFiles = false
     var compactedRevision = 0
     var authRevision: Int?
     /// Whether its autopilot has compacted since it started.
@@ -46,7 +46,7 @@ struct MemberMetrics: Equatable, Sendable {
         /// Of the oldest change that is not known to be restorable, in seconds.
         var age = 0.0
         var revision = 0
-        var isOnDuty = false
+        var isWriter = false
         var holes = 0
         /// Of the keys that it encrypts to; 0 for none, and nil if that is not known.
         var keyID: Int?
@@ -88,7 +88,7 @@ extension MemberMetrics {
         case "swift_etcd_build_info": isSwiftEtcd = true
         case "swift_etcd_certificate_expiry_timestamp_seconds": certificates[sample.labels["path"] ?? ""] = sample.value
         case "swift_etcd_repair_in_progress": isUnderRepair = whole > 0
-        case "swift_etcd_disk_backend_detached": isDetached = whole != 0
+        case "swift_etcd_disk_backend_detached": hasLostFiles = whole != 0
         case "swift_etcd_damaged_files": damagedFiles = whole
         case "etcd_debugging_auth_revision": authRevision = whole
         case "etcd_debugging_mvcc_compact_revision": compactedRevision = whole
@@ -99,7 +99,7 @@ extension MemberMetrics {
         case "swift_etcd_backup_revision": changeBackup { $0.revision = whole }
         case "swift_etcd_backup_holes": changeBackup { $0.holes = whole }
         case "swift_etcd_backup_key_id": changeBackup { $0.keyID = sample.value < 0 ? nil : whole }
-        case "swift_etcd_backup_on_duty": changeBackup { $0.isOnDuty = whole > 0 }
+        case "swift_etcd_backup_on_duty": changeBackup { $0.isWriter = whole > 0 }
         default: break
         }
     }

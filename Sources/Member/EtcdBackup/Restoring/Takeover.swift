@@ -8,7 +8,7 @@ extension Standby {
             throw failure ?? BackupError.refused("the standby has no state yet")
         }
         if let failure {
-            // The operator can mend all else, and would otherwise lose writes that the backup has.
+            // The operator can fix all else, and would otherwise lose writes that the backup has.
             let isGone = isFollowedStore && (failure as? ObjectStoreError)?.isSilence == true
             let seen = findings.hasRival && wanted == nil ? "another history" : isBehind ? "another newest state" : nil
             if isGone, let seen { warn("when the standby last saw the backup, it had \(seen)") }

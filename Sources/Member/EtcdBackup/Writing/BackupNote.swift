@@ -5,7 +5,7 @@ package enum BackupNote: Equatable, Sendable {
     /// The member has no key, and has begun a line after this encrypted one of its cluster.
     case droppedEncryption(after: Int)
     case joinedLine(Int, Moment)
-    case duty(Bool)
+    case writing(Bool)
     case wrote(bytes: Int)
     case savedBase(String, Moment)
     case removed(files: Int)

@@ -7,12 +7,12 @@ package struct BackupPace: Sendable {
     package var takeover: Int64 = 1_400
     /// How long a member that can continue no line leaves it to better placed ones to begin the next.
     package var beginDelay: Int64 = 3_000
-    /// How often a member looks for newer lines, and the one on duty for files to merge or expire. No log file is removed sooner
+    /// How often a member looks for newer lines, and the writer for files to merge or expire. No log file is removed sooner
     /// after it was created.
     package var round: Int64 = 60_000
     /// The pause after a failure of the store, which has made several attempts by then.
     package var retry: Int64 = 500
-    /// The entries that every member keeps, for an outage of the store or to take the duty over. With the buffers of two uploads
+    /// The entries that every member keeps, for an outage of the store or to become the writer. With the buffers of two uploads
     /// this stays below 64 MiB.
     package var journalBytes = 32 << 20
     /// The journal's unit, and the most that a reader holds, unless one entry is larger. With an array's header it fills one

@@ -39,7 +39,7 @@ package struct Shipper {
         package var line: BackupLine
         /// The line is known to hold this member's history up to here.
         package var end: Moment
-        package var isOnDuty: Bool
+        package var isWriter: Bool
         /// False for the line that the member would go on from, while it cannot begin the next. Files only expire there.
         package var isContinued = true
         var history: Lineage?
@@ -81,7 +81,7 @@ package struct Shipper {
     private var mustLook = false
     private var joinedAt: Int64 = 0
     /// Whether this member writes although it may not lead.
-    private var holdsDuty = false
+    private var hasTakenOver = false
     private var survey: Survey?
     private var surveyedAt: Int64 = 0
     /// Without `current`: the furthest line through whose end the member has passed.
@@ -154,18 +154,18 @@ package struct Shipper {
         }
         guard let backlog = journal.backlog(after: head.end.index, bytes: pace.fileBytes) else {
             // Whoever began the line may have gone before its base was done.
-            if !current.hasBase, now - joinedAt >= pace.round { holdsDuty = true }
+            if !current.hasBase, now - joinedAt >= pace.round { hasTakenOver = true }
             return nil
         }
-        if journal.status.isLeader || isFlushing { holdsDuty = true }
-        if !holdsDuty {
+        if journal.status.isLeader || isFlushing { hasTakenOver = true }
+        if !hasTakenOver {
             guard deadline.isDue(backlog.since + pace.takeover, now: now) else { return nil }
             guard let justRead else { return look }
             guard !justRead.hasMoved, justRead.startedAt - backlog.since >= pace.takeover else {
                 pausedUntil = now + pace.interval / 4
                 return nil
             }
-            holdsDuty = true
+            hasTakenOver = true
         }
         guard isFlushing || backlog.isLarge || deadline.isDue(backlog.since + pace.interval, now: now) else {
             return nil
@@ -297,7 +297,7 @@ package struct Shipper {
                     ))
             }
             adopt(LineEnd(line: line, head: line.opening, hasBase: false), readAt: startedAt, now)
-            (holdsDuty, joinedAt) = (true, now)
+            (hasTakenOver, joinedAt) = (true, now)
         case (.created(let size?), .store(.append(_, let header, _))):
             notes.append(.wrote(bytes: size))
             guard isFresh(now) else { return mustLook = true }
@@ -318,7 +318,7 @@ package struct Shipper {
     /// The journal continues `end`, which was read at `readAt` or later.
     private mutating func adopt(_ end: LineEnd, readAt: Int64, _ now: Int64) {
         let hasMoved = end.head != current?.head
-        if hasMoved, end.head?.writer != continuation.writer { holdsDuty = false }
+        if hasMoved, end.head?.writer != continuation.writer { hasTakenOver = false }
         if hasMoved { odometer = Odometer(reading: end.last.elapsed, seenAt: now) }
         parent = nil
         if end.hasBase { restorable = end }
@@ -336,13 +336,14 @@ package struct Shipper {
         let wrote = writes
         position = (current ?? parent).map {
             Position(
-                line: $0.line, end: $0.end, isOnDuty: holdsDuty || journal.status.isLeader, isContinued: current != nil,
+                line: $0.line, end: $0.end, isWriter: hasTakenOver || journal.status.isLeader,
+                isContinued: current != nil,
                 history: $0.last.history, odometer: odometer)
         }
-        if wrote != writes { notes.append(.duty(!wrote)) }
+        if wrote != writes { notes.append(.writing(!wrote)) }
     }
 
-    private var writes: Bool { position.map { $0.isOnDuty && $0.isContinued } ?? false }
+    private var writes: Bool { position.map { $0.isWriter && $0.isContinued } ?? false }
 }
 
 extension BackupArchive {

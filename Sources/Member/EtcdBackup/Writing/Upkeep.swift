@@ -1,6 +1,6 @@
 import EtcdInvariants
 
-/// Decides when the member on duty saves a base, merges files, lets old ones expire, and reads back those that a restore needs.
+/// Decides when the writer saves a base, merges files, lets old ones expire, and reads back those that a restore needs.
 ///
 /// Several members may do so at once, and each may stop anywhere. That is safe because files are only removed in favour of one that
 /// was just read back whole: a merged file that contains them, or a later base.
@@ -103,7 +103,7 @@ package struct Upkeep {
     private var trouble: Trouble?
     private var scrub = Scrub()
     private var scrubbing = (beganAt: Int64(0), resumesAt: Int64.min)
-    private var isOnDuty = false
+    private var isWriter = false
     private var linesExpireAt = Int64.min
     private var pausedUntil = Int64.min
     private var failures = 0
@@ -115,7 +115,7 @@ package struct Upkeep {
     private var deadline = Deadline()
     private var pending: Action?
 
-    /// A member that `owesBase` saves one whoever is on duty: before its repair it may have written wrong results, at which a standby waits.
+    /// A member that `owesBase` saves one whoever the writer is: before its repair it may have written wrong results, at which a standby waits.
     /// The durations are in milliseconds; a retention of 0 keeps everything.
     package init(pace: BackupPace, baseInterval: Int64, retention: Int64, owesBase: Bool = false) {
         self.owesBase = owesBase
@@ -123,15 +123,15 @@ package struct Upkeep {
     }
 
     /// Whether the newest state is known not to be restorable, or audits keep failing to show that it is.
-    package var isBroken: Bool { isOnDuty && (lacksBase || owesBase || trouble?.hasLasted == true) }
-    /// The stretches that cannot be restored, as far as the member on duty knows. The scrub finds the audit's too, but later.
-    package var holes: Int { isOnDuty ? max(audit.holes.count, scrub.holes) : 0 }
+    package var isBroken: Bool { isWriter && (lacksBase || owesBase || trouble?.hasLasted == true) }
+    /// The stretches that cannot be restored, as far as the writer knows. The scrub finds the audit's too, but later.
+    package var holes: Int { isWriter ? max(audit.holes.count, scrub.holes) : 0 }
     /// Whether there may be more, because the scrub keeps failing or bases are unusable.
-    package var mayMissHoles: Bool { isOnDuty && (scrub.isFailing || lacksBase || wastedBases > 1) }
+    package var mayMissHoles: Bool { isWriter && (scrub.isFailing || lacksBase || wastedBases > 1) }
 
     /// How many of this member's last bases are not known to be usable.
     private var wastedBases: Int {
-        guard isOnDuty, let published, newestBase?.index ?? 0 < published.index else { return 0 }
+        guard isWriter, let published, newestBase?.index ?? 0 < published.index else { return 0 }
         return published.wasted + 1
     }
 
@@ -140,7 +140,7 @@ package struct Upkeep {
         return notes
     }
 
-    /// Saves a base from now or later, whoever is on duty. It is tried once.
+    /// Saves a base from now or later, whoever the writer is. It is tried once.
     package mutating func demandBase() {
         invariant(demand == nil, "a base is demanded before the last result was taken")
         (demand, pausedUntil) = (.waiting, .min)
@@ -179,7 +179,7 @@ package struct Upkeep {
             )
             (infos, audit, lacksBase, trouble, published, newestBase) = ([:], LogAudit(), false, nil, nil, nil)
         }
-        isOnDuty = position.isOnDuty
+        isWriter = position.isWriter
         // A base's date counts as exact, so the clock is first held against another member's, unless probes keep failing.
         awaitsClockUntil = lacksOtherClock ? awaitsClockUntil ?? now + pace.round : nil
         if let end = awaitsClockUntil, !deadline.isDue(end, now: now) { return nil }
@@ -190,7 +190,7 @@ package struct Upkeep {
     private mutating func decide(_ position: Shipper.Position, _ now: Int64, milliseconds: Int64) -> Action? {
         let line = position.line
         // After a failure it takes its turn with the other work: a full store has room only after an expiry.
-        if unpublished != nil, position.isContinued, trouble == nil || demand != nil || !position.isOnDuty {
+        if unpublished != nil, position.isContinued, trouble == nil || demand != nil || !position.isWriter {
             return baseStep(position, now)
         }
         switch demand {
@@ -199,7 +199,7 @@ package struct Upkeep {
             return .saveBase(line)
         case .ended, nil: break
         }
-        guard position.isOnDuty else {
+        guard position.isWriter else {
             (files, lacksBase, trouble) = (nil, false, nil)
             audit.forgetHoles()
             return owesBase && position.isContinued ? .saveBase(line) : nil

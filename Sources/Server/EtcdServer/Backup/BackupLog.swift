@@ -25,8 +25,8 @@ struct BackupLog {
             case .joinedLine(let number, let moment):
                 logger.info(
                     "found this cluster's timeline of the backup", metadata: Self.fields(moment, "line", "\(number)"))
-            case .duty(let isOn):
-                metrics.onDuty.set(isOn)
+            case .writing(let isOn):
+                metrics.isWriter.set(isOn)
                 logger.info(isOn ? "this member writes the backup" : "this member no longer writes the backup")
             case .wrote(let bytes):
                 metrics.writtenBytes.add(bytes)

@@ -3,7 +3,7 @@ import EtcdMetrics
 
 /// The metrics of a member with `--backup-url`.
 struct BackupMetrics: Sendable {
-    let onDuty: Gauge
+    let isWriter: Gauge
     let revision: Gauge
     let holes: Gauge
     let keyID: Gauge
@@ -18,7 +18,7 @@ struct BackupMetrics: Sendable {
         registry.observed(
             name + "age_seconds", "The age of the oldest change that is not known to be restorable; 0 if there is none."
         ) { Double(journal.age(now: Clock.milliseconds)) / 1000 }
-        onDuty = registry.gauge(name + "on_duty", "Whether this member writes the backup.")
+        isWriter = registry.gauge(name + "on_duty", "Whether this member writes the backup.")
         revision = registry.gauge(name + "revision", "The newest revision that is known to be restorable.")
         holes = registry.gauge(
             name + "holes", "The stretches of the backup whose files are gone, damaged or unreadable.")

@@ -200,7 +200,7 @@ final class BackendThread: Sendable {
     }
 
     private func note(hasLostFiles: Bool) {
-        metrics.disk.isDetached.set(hasLostFiles)
+        metrics.disk.hasLostFiles.set(hasLostFiles)
         guard hasLostFiles else { return }
         logger.error(
             "the WAL or the database is no longer in the data directory; the next start will not find this member's data",

@@ -15,7 +15,7 @@ final class MemberEnd: Sendable {
     private let isReported = Atomic(false)
 
     /// - Parameters:
-    ///   - run: gets damage in the database, which a repair may mend.
+    ///   - run: gets damage in the database, which a repair may fix.
     ///   - ended: gets any other reason, on the thread that met it. That thread does nothing for the member afterwards.
     init(_ logger: Logger, _ paths: MemberPaths, run: MemberRun, ended: @escaping @Sendable (_ reason: String) -> Void)
     {
