@@ -157,8 +157,10 @@ final class Call: CallObserver, @unchecked Sendable {
 
     /// Whether it is stuck and may be retried elsewhere.
     var shouldMove: Bool {
-        guard let attempt, plan.isRepeatable, !hasStreamed else { return false }
-        return attempt.carrier.isUnhealthy && !attempt.isResponding
+        guard let attempt, plan.isRepeatable, !hasStreamed, !attempt.isResponding else { return false }
+        // After a GOAWAY the connection carries no probe and members allow few pings, so the call's own delay must tell.
+        return attempt.carrier.isUnhealthy
+            || attempt.carrier.isDraining && engine.hasQuickerLink(than: engine.surroundings.now - attempt.began)
     }
 
     func move() {

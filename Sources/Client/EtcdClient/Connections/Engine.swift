@@ -101,8 +101,11 @@ final class Engine: @unchecked Sendable {
         balancer.links.lazy.filter(\.isUsable).map { ($0.connection as? Connection)?.streamLimit ?? .max }.min() ?? 0
     }
 
-    func hasLink(readingWithin time: TimeAmount) -> Bool {
-        balancer.links.contains { $0.isUsable && $0.standing <= .slow && $0.readDelay < time }
+    /// Whether a read that has `waited` is late, and a member is more than twice as quick. Among members that are slow alike,
+    /// moving only adds load.
+    func hasQuickerLink(than waited: TimeAmount) -> Bool {
+        waited >= ReadProbe.timeout
+            && balancer.links.contains { $0.isUsable && $0.standing <= .slow && $0.readDelay * 2 < waited }
     }
 
     /// Replaces the endpoints, keeping the links to those that remain.
@@ -259,6 +262,9 @@ struct Carrier {
 
     /// Whether calls and streams that can move should go elsewhere.
     var isUnhealthy: Bool { (connection as? Connection)?.isUnhealthy ?? false }
+
+    /// Whether its connection takes no new calls.
+    var isDraining: Bool { connection !== link.connection }
 
     /// Whether bytes still flow, whatever else is wrong with the member.
     var isAlive: Bool { !isUnhealthy || (connection as? Connection)?.isOnlyDoubted == true }

@@ -408,11 +408,9 @@ final class Link {
     }
 
     /// An error if the member has responded to a probe sent at `time` but not to a much older read, which rules out the
-    /// network as the cause, and if another is more than twice as quick. Among members that are slow alike, moving only adds load.
+    /// network as the cause, and if another is quicker.
     private func lag(knownAt time: NIODeadline) -> EtcdMessages.EtcdError? {
-        guard let read else { return nil }
-        let waited: TimeAmount = time - read.probe.began
-        guard waited >= ReadProbe.timeout, engine.hasLink(readingWithin: waited.scaled(by: 0.5)) else { return nil }
+        guard let read, engine.hasQuickerLink(than: time - read.probe.began) else { return nil }
         return EtcdMessages.EtcdError(.unavailable, "the member lags behind the cluster")
     }
 
