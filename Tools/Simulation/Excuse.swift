@@ -10,13 +10,15 @@ package enum Excuse: CaseIterable, Sendable {
         }
     }
 
-    /// In how many runs it may be needed. The constant is for the luck of a few runs.
+    /// In how many runs it may be needed: its rate, and three standard deviations for the luck of the seeds.
     package func limit(runs: Int, misapplications: Int) -> Int {
-        switch self {
-        case .majorityLost: 3 + runs / 1_000
-        // Snapshots are frequent here, so many a member applies wrongly just before or after one.
-        case .decisionNeeded: 3 + misapplications / 20
-        case .wrongSnapshotDropped: 3 + misapplications / 40
-        }
+        let expected =
+            switch self {
+            case .majorityLost: Double(runs) / 1_000
+            // Snapshots are frequent here, so many a member applies wrongly just before or after one.
+            case .decisionNeeded: Double(misapplications) / 22
+            case .wrongSnapshotDropped: Double(misapplications) / 100
+            }
+        return Int(expected + 3 * max(1, expected.squareRoot()))
     }
 }
