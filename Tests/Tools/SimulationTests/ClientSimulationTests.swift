@@ -1,3 +1,4 @@
+import Synchronization
 import Testing
 
 @testable import Simulation
@@ -38,6 +39,29 @@ import Testing
             }
             // The rest are probes, and the reads that moved before the other members were known to be slow too.
             #expect((reads...reads * 5 / 4).contains(arrived.count), "seed \(seed)")
+        }
+    }
+
+    /// By the later time, the connection has answered the one ping that a member allows in five seconds.
+    @Test(arguments: [300_000, 1_100_000] as [Int64])
+    func readsLeaveADrainingConnectionThatDies(at time: Int64) throws {
+        try withPlainClusters { seed, simulator, cluster, program in
+            cluster.setCommitTime(1_200_000)
+            let answers = Atomic(0)
+            for _ in 0..<3 {
+                Task(executorPreference: program.surroundings) {
+                    _ = try await program.etcd.get("key")
+                    answers.add(1, ordering: .sequentiallyConsistent)
+                }
+            }
+            simulator.run(until: 200_000)
+            let draining = cluster.members[0].connections
+            for connection in draining { connection.goAway() }
+            simulator.run(until: time)
+            for connection in draining { connection.isForgotten = true }
+            simulator.run(until: 5_000_000)
+            let answered = answers.load(ordering: .sequentiallyConsistent)
+            #expect(answered == 3, "seed \(seed)")
         }
     }
 
