@@ -1,4 +1,3 @@
-import Synchronization
 import Testing
 
 @testable import Simulation
@@ -47,11 +46,11 @@ import Testing
     func readsLeaveADrainingConnectionThatDies(at time: Int64) throws {
         try withPlainClusters { seed, simulator, cluster, program in
             cluster.setCommitTime(1_200_000)
-            let answers = Atomic(0)
+            let answers = Answers()
             for _ in 0..<3 {
                 Task(executorPreference: program.surroundings) {
                     _ = try await program.etcd.get("key")
-                    answers.add(1, ordering: .sequentiallyConsistent)
+                    answers.count += 1
                 }
             }
             simulator.run(until: 200_000)
@@ -60,8 +59,7 @@ import Testing
             simulator.run(until: time)
             for connection in draining { connection.isForgotten = true }
             simulator.run(until: 5_000_000)
-            let answered = answers.load(ordering: .sequentiallyConsistent)
-            #expect(answered == 3, "seed \(seed)")
+            #expect(answers.count == 3, "seed \(seed)")
         }
     }
 
@@ -76,6 +74,9 @@ import Testing
             #expect(calls.count { $0.method == .put } == 1, "seed \(seed)")
         }
     }
+
+    /// The simulator runs all tasks on one thread.
+    private final class Answers: @unchecked Sendable { var count = 0 }
 
     private func pendingReads(at member: ModelMember) -> [ModelCall] {
         member.connections.flatMap(\.calls).filter { $0.method == .range }
