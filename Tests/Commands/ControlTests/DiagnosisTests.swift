@@ -15,7 +15,7 @@ extension ClusterFacts {
         var facts = ClusterFacts(now: 1_800_000_000)
         for member in members {
             let state = MemberState(
-                id: member.id, clusterID: 0xC1, version: "3.5.30", isLeader: member.id == 1, leader: 1, revision: 70,
+                id: member.id, clusterID: 0xC1, version: "3.5.33", isLeader: member.id == 1, leader: 1, revision: 70,
                 size: 1_000_000,
                 sizeInUse: 900_000, errors: [])
             let url = member.clientURLs[0]
@@ -26,7 +26,7 @@ extension ClusterFacts {
             let fast = MemberMetrics.Durations(buckets: [0.128: 1000, 0.256: 1000, .infinity: 1000])
             facts.metrics[url] = .success(
                 MemberMetrics(
-                    state: MemberState(id: member.id, version: "3.5.30", quota: 2_000_000_000),
+                    state: MemberState(id: member.id, version: "3.5.33", quota: 2_000_000_000),
                     connectedPeers: Set(members.map(\.id)).subtracting([member.id]), logSyncs: fast, commits: fast,
                     clockOffset: -0.5...0.5))
         }
@@ -216,7 +216,10 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
         Case("indexes differ for a moment", [], exit: 0) { $0.status(1) { $0.committed = 90_000 } },
         Case("a member stays behind", ["warning lag 2"], exit: 1) { $0.endpoints[1].entriesBehind = 5 },
         Case("two versions", ["note versions"], exit: 0) { $0.status(2) { $0.version = "3.4.23" } },
-        Case("a version that loses writes", ["warning versions 1"], exit: 1) {
+        Case("a patch that applies entries by older rules", ["note versions"], exit: 0) {
+            $0.status(1, 2, 3) { $0.version = "3.5.30" }
+        },
+        Case("a version that loses writes", ["warning versions 1", "note versions"], exit: 1) {
             $0 = .healthy(1)
             $0.status(1) { $0.version = "3.5.2" }
         },

@@ -267,12 +267,19 @@ extension Examination {
         let groups = Dictionary(grouping: versions, by: \.value).sorted { $0.key < $1.key }
         let agreed = view.members.compactMap { $0.metrics?.clusterVersion }.max()
         let joining = agreed.map { " The cluster version is \($0.series), so no etcd older than that can join." } ?? ""
-        if groups.count > 1 {
-            let list = groups.map { "\($0.key) (\(Self.names($0.value.map(\.member))))" }.joined(separator: ", ")
-            add(
-                .note,
-                "Members run \(list). The cluster has the features of the oldest until all are upgraded.\(joining)")
-        }
-        conclude("All run \(groups.first?.key ?? "").\(joining)")
+        let list = groups.map { "\($0.key) (\(Self.names($0.value.map(\.member))))" }.joined(separator: ", ")
+        let running =
+            groups.count > 1
+            ? "Members run \(list). The cluster has the features of the oldest until all are upgraded."
+            : "All run \(groups.first?.key ?? "")."
+        let older = groups.compactMap { PatchRelease($0.key)?.neededPatch?.description }
+        let risk =
+            older.isEmpty
+            ? ""
+            : " Under auth or NOSPACE, patches before \(Set(older).sorted().joined(separator: " and ")) accept some transactions "
+                + "that later ones and swift-etcd refuse, which makes members differ. Once any member is upgraded or "
+                + "migrated, send clients only to such members."
+        if groups.count > 1 || !older.isEmpty { add(.note, running + joining + risk) }
+        conclude(running + joining)
     }
 }
