@@ -297,6 +297,25 @@ def test_an_unrelated_role_fails_no_waiting_call_about_a_lease(cluster_with):
     calls.close()
 
 
+def test_root_revokes_leases_on_all_members_while_roles_change(cluster):
+    """etcd 3.4.23 refuses a revocation whose auth revision has become stale, and later patches apply it."""
+    ours = next(member for member in cluster.members if member.kind == OURS)
+    calls = UserCalls(ours)
+    set_up(calls)
+    root, leases = user(ours, "root", "root"), range(1, 101)
+    for lease in leases:
+        ask(root, "Lease.LeaseGrant", ID=lease, TTL=600)
+        ask(root, "KV.Put", key=b"held %d" % lease, lease=lease)
+    with ThreadPoolExecutor(8) as pool:
+        for lease in leases:
+            pool.submit(root.call, "Auth.RoleAdd", name=f"role {lease}")
+            pool.submit(root.call, "Lease.LeaseRevoke", ID=lease)
+    assert ask(root, "KV.Range", key=b"held ", range_end=b"held!").count == 0
+    root.close()
+    calls.close()
+    assert_equal_members(cluster)
+
+
 def test_leases_run_out_and_requests_are_applied_alike(cluster):
     """The leader ends leases as root; and whatever comes through whichever member, all apply it or none does."""
     members = cluster.members

@@ -121,6 +121,12 @@ package final class AuthState: Sendable {
         if !user.isRoot { throw .permissionDenied }
     }
 
+    /// The caller that the entry of a lease's revocation names. Root may revoke whatever its auth revision, but older patches of
+    /// etcd refuse one that has become stale. With a revision that never does, all members apply the entry alike.
+    package func revoker(_ caller: Caller) -> Caller {
+        isRoot(caller) ? Caller(user: caller.user, revision: .max) : caller
+    }
+
     /// Whether `caller` has the root role, or auth is disabled.
     package func isRoot(_ caller: Caller) -> Bool {
         guard isEnabled else { return true }

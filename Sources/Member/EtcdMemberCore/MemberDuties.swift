@@ -32,7 +32,7 @@ extension MemberCore {
         for lease in expired where !leaseChanges.mayBeGrantedAnew(lease) {
             var writer = WireWriter()
             writer.int64(1, lease)
-            requests.append(entry(.leaseRevoke, writer.bytes, caller: rootCaller).data)
+            requests.append(entry(.leaseRevoke, writer.bytes, caller: revoker).data)
         }
         guard !requests.isEmpty, tryPropose(requests) else { return 0 }
         return requests.count
@@ -108,10 +108,10 @@ extension MemberCore {
         return (id, request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id, caller: caller) })
     }
 
-    /// The caller of requests that the member makes by itself; nil while auth is disabled.
-    private var rootCaller: Caller? {
+    /// The caller of the revocations of expired leases; nil while auth is disabled.
+    private var revoker: Caller? {
         let state = applier.auth.state
-        return state.isEnabled ? Caller(user: "root", revision: state.revision) : nil
+        return state.isEnabled ? state.revoker(Caller(user: "root", revision: state.revision)) : nil
     }
 }
 

@@ -106,6 +106,8 @@ final class Authority: Sendable {
         caller.map { UInt64(truncatingIfNeeded: $0.user.hashValue) } ?? 0
     }
 
+    func revoker(_ caller: Caller) -> Caller { publisher.latest.revoker(caller) }
+
     /// The caller against `state`, which must be read before this call. Then a user that is removed and added again
     /// during the call, or gets another password, is not mistaken for the user that logged in.
     private func caller(

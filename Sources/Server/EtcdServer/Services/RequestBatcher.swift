@@ -301,7 +301,8 @@ final class RequestBatchers: Sendable {
         status: MemberStatus, response: SharedBudget.Claim? = nil, then: RequestBatcher.Reply? = nil
     ) throws(EtcdError) {
         // A client that logs in has no token yet, or a stale one.
-        let caller = authority.isEnabled && kind != .authenticate ? try authority.caller(of: call) : nil
+        var caller = authority.isEnabled && kind != .authenticate ? try authority.caller(of: call) : nil
+        if kind == .leaseRevoke { caller = caller.map(authority.revoker) }
         let id = status.nextRequestID()
         let entry = LogEntry.encode(kind, request, id: id, caller: caller)
         if entry.count > limit { throw .requestTooLarge }
