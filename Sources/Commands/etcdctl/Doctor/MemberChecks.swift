@@ -276,9 +276,9 @@ extension Examination {
         let risk =
             older.isEmpty
             ? ""
-            : " Under auth or NOSPACE, patches before \(Set(older).sorted().joined(separator: " and ")) accept some transactions "
-                + "that later ones and swift-etcd refuse, which makes members differ. Once any member is upgraded or "
-                + "migrated, send clients only to such members."
+            : " Under auth or NOSPACE, patches before \(Set(older).sorted().joined(separator: " and ")) apply some requests differently "
+                + "from later ones and from swift-etcd, which can lose writes. While members of swift-etcd run beside them, "
+                + "send clients only to those of swift-etcd."
         if groups.count > 1 || !older.isEmpty { add(.note, running + joining + risk) }
         conclude(running + joining)
     }
