@@ -3,7 +3,7 @@ import Synchronization
 /// The entries of `/etc/hosts`. As in Go, every line that matches counts.
 package struct HostsFile: Sendable {
     /// A start looks up every name of its certificates, and a file that blocks advertisements takes a second to parse.
-    private static let lastRead = Mutex((text: [UInt8](), file: HostsFile([])))
+    private static let lastRead = Mutex((stamp: [Int](), file: HostsFile([])))
 
     /// In the order of their lines.
     private(set) var addresses: [NumericHost] = []
@@ -24,9 +24,12 @@ package struct HostsFile: Sendable {
 
     /// The system's file, which is empty if it cannot be read.
     package static func read() -> HostsFile {
-        let text = SystemFile.read("/etc/hosts")
-        return lastRead.withLock { last in
-            if last.text != text { last = (text, HostsFile(text)) }
+        lastRead.withLock { last in
+            let stamp = SystemFile.stamp("/etc/hosts")
+            guard stamp != last.stamp else { return last.file }
+            let text = SystemFile.read("/etc/hosts")
+            // A read may fail for a moment, as when descriptors run out.
+            last = (text.isEmpty ? [] : stamp, HostsFile(text))
             return last.file
         }
     }

@@ -18,6 +18,18 @@ enum SystemFile {
         return text
     }
 
+    /// What changes when the file is written or replaced; empty if there is none.
+    static func stamp(_ path: String) -> [Int] {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return [] }
+        #if canImport(Darwin)
+            let changed = status.st_ctimespec
+        #else
+            let changed = status.st_ctim
+        #endif
+        return [Int(truncatingIfNeeded: status.st_ino), Int(status.st_size), changed.tv_sec, changed.tv_nsec]
+    }
+
     /// The words of each line.
     static func lines(_ text: [UInt8]) -> [[String]] {
         text.split(separator: UInt8(ascii: "\n")).map { line in
