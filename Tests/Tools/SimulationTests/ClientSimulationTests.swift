@@ -63,6 +63,16 @@ import Testing
         }
     }
 
+    @Test func callsDoNotWaitForProbesWhileAllMembersAreSlowBehindProxies() throws {
+        try withPlainClusters(behindProxies: true) { seed, simulator, cluster, program in
+            for member in cluster.members { member.suffer(.frozen) }
+            Task(executorPreference: program.surroundings) { try? await program.etcd.get("key") }
+            simulator.run(until: 1_500_000)
+            #expect(!cluster.members.flatMap(pendingReads).isEmpty, "seed \(seed)")
+            for member in cluster.members { member.suffer(nil) }
+        }
+    }
+
     /// The second client's connect timeout is shorter than the handshake.
     @Test(arguments: [1, 2]) func theFirstWriteToFarMembersLeavesAfterOneRoundTrip(client: Int) throws {
         try withPlainClusters(client: client) { seed, simulator, cluster, program in
@@ -82,16 +92,20 @@ import Testing
         member.connections.flatMap(\.calls).filter { $0.method == .range }
     }
 
-    /// Runs `body` with a new client of each drawn cluster that has no proxy, no wrong address and no auth.
-    private func withPlainClusters(client: Int = 1, _ body: (UInt64, Simulator, ModelCluster, ClientProgram) -> Void)
+    /// Runs `body` with a new client of each drawn cluster that has no wrong address, no auth, and proxies before all or none.
+    private func withPlainClusters(
+        client: Int = 1, behindProxies: Bool = false, _ body: (UInt64, Simulator, ModelCluster, ClientProgram) -> Void
+    )
         throws
     {
         var clusters = 0
-        for seed in 1...200 as ClosedRange<UInt64> {
+        for seed in 1...(behindProxies ? 2_000 : 200) as ClosedRange<UInt64> {
             let simulator = Simulator(seed: seed, recorder: Recorder(trace: nil))
             defer { simulator.end() }
             let cluster = ModelCluster(simulator)
-            let isPlain = cluster.members.allSatisfy { $0.wrongAddressRefuses == nil && $0.callsOfProxy == nil }
+            let isPlain = cluster.members.allSatisfy {
+                $0.wrongAddressRefuses == nil && ($0.callsOfProxy != nil) == behindProxies
+            }
             guard isPlain, cluster.tokenLife == nil else { continue }
             let program = try ClientProgram(SimulatedSurroundings(client, cluster), ClientProgram.Ledger())
             body(seed, simulator, cluster, program)

@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 // Whether this executable contains the C library, and so cannot load the libraries that /etc/nsswitch.conf names.

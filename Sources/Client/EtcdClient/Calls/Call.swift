@@ -158,9 +158,15 @@ final class Call: CallObserver, @unchecked Sendable {
     /// Whether it is stuck and may be retried elsewhere.
     var shouldMove: Bool {
         guard let attempt, plan.isRepeatable, !hasStreamed, !attempt.isResponding else { return false }
-        // After a GOAWAY the connection carries no probe and members allow few pings, so the call's own delay must tell.
-        return attempt.carrier.isUnhealthy
-            || attempt.carrier.isDraining && engine.hasQuickerLink(than: engine.surroundings.now - attempt.began)
+        return attempt.carrier.isUnhealthy || needsSecondAttempt(beside: attempt)
+    }
+
+    /// After a GOAWAY only pings show that a connection works, and the next may be due after the deadline. The call may just be
+    /// expensive, so it is repeated only once.
+    private func needsSecondAttempt(beside attempt: Attempt) -> Bool {
+        let now = engine.surroundings.now
+        return attempt.carrier.isDraining && earlier.isEmpty && deadline - now < Connection.checkInterval
+            && engine.hasQuickerLink(than: now - attempt.began)
     }
 
     func move() {

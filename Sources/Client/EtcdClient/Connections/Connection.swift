@@ -32,7 +32,7 @@ final class Connection: CallConnection, WireUser {
     private static let unreadAcknowledgements = 10_000
 
     /// Members close a connection whose pings come less than five seconds apart, and the network may bring two closer.
-    private static let checkInterval = TimeAmount.seconds(6)
+    static let checkInterval = TimeAmount.seconds(6)
 
     /// Nil once closed.
     var tell: ((Connection, Event) -> Void)?

@@ -70,6 +70,9 @@ final class Link {
     private var hasServed = false
     /// Whether it has been worse than slow since it was last good.
     private var isIll = false
+    /// Whether a new connection's probe was late after its handshake. Another connection would not be quicker, so with no better
+    /// link, calls do not wait for one.
+    private var isSlowBehindProxy = false
     /// The latest rejection by the only endpoint, and when one leads to another connection.
     private var rejections: (last: NIODeadline, next: NIODeadline, pause: TimeAmount)?
     /// Whether the dials are for that connection. The link counts as good meanwhile, which must not cancel them.
@@ -95,7 +98,7 @@ final class Link {
     /// Whether it is good, and responds as quickly as a nearby member.
     var isBrisk: Bool { standing == .good && isUsable && learnedTimeout <= Self.timeoutWithChoice }
     /// Whether it can carry calls if there is no better link.
-    var isUsable: Bool { standing <= .doubted && connection?.isUsable == true }
+    var isUsable: Bool { (standing <= .doubted || isSlowBehindProxy) && connection?.isUsable == true }
     /// Whether it is retired and all its connections are closed.
     var isGone: Bool { isRetired && open.isEmpty }
 
@@ -173,6 +176,7 @@ final class Link {
 
     private func failed(_ error: EtcdMessages.EtcdError) {
         guard !isRetired else { return }
+        isSlowBehindProxy = false
         engine.configuration.logger.debug(
             "no connection", metadata: ["endpoint": "\(endpoint)", "reason": "connection failed"])
         connectLater()
@@ -346,6 +350,7 @@ final class Link {
             if connection.progress > before, standing <= .slow { return sendProbe() }
             awaitProbe(on: connection, responseTimeout)
             guard standing != .silent else { return }
+            isSlowBehindProxy = standing == .untried
             connectLater()
             rate(.silent, EtcdMessages.EtcdError(.unavailable, "the member does not respond"))
         }
@@ -353,6 +358,7 @@ final class Link {
 
     private func probed(_ objection: EtcdMessages.EtcdError?) {
         endProbe()
+        isSlowBehindProxy = false
         // With one endpoint, even a member without a leader is the best choice.
         guard let objection, engine.endpointCount > 1 else {
             probeBackoff.reset()
