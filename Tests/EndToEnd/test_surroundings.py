@@ -79,6 +79,20 @@ def test_every_server_listens_at_the_ipv4_address_of_a_name(directory, command):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+def test_many_lookups_read_a_large_hosts_file_once(directory):
+    hosts = "".join(f"127.0.0.1 host{number}.test\n" for number in range(100_000))
+    (directory / "hosts").write_text(hosts)
+    endpoints = ",".join(f"host{number}.test:2379" for number in range(20))
+    # The shell's counters include those of the children that it has waited for.
+    script = 'ip link set lo up && mount --bind hosts /etc/hosts && { "$@"; cat /proc/$$/io; }'
+    namespaces = ["unshare", "--net", "--mount", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+    done = subprocess.run(
+        [*namespaces, "sh", "-c", script, "sh", TOOLS / "etcdctl", f"--endpoints={endpoints}", "--command-timeout=3s", "get", "key"],
+        cwd=directory, capture_output=True, text=True, timeout=90, check=False)
+    counters = dict(line.split(": ") for line in done.stdout.splitlines())
+    assert len(hosts) <= int(counters["rchar"]) < 2 * len(hosts), done.stderr
+
+
 def test_a_dial_shares_the_lookup_that_an_earlier_one_has_left(directory):
     """Otherwise their threads pile up. Of an attempt's two requests, the one for IPv6 comes when the other has timed out."""
     (directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:20 attempts:1 single-request\n")
