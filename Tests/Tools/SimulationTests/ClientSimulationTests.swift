@@ -64,13 +64,16 @@ import Testing
     }
 
     @Test func callsDoNotWaitForProbesWhileAllMembersAreSlowBehindProxies() throws {
+        var chosen: Set<Int> = []
         try withPlainClusters(behindProxies: true) { seed, simulator, cluster, program in
             for member in cluster.members { member.suffer(.frozen) }
             Task(executorPreference: program.surroundings) { try? await program.etcd.get("key") }
             simulator.run(until: 1_500_000)
             #expect(!cluster.members.flatMap(pendingReads).isEmpty, "seed \(seed)")
+            chosen.formUnion(cluster.members.filter { !pendingReads(at: $0).isEmpty }.map(\.number))
             for member in cluster.members { member.suffer(nil) }
         }
+        #expect(chosen.count >= 3, "clients do not spread over the members")
     }
 
     /// The second client's connect timeout is shorter than the handshake.

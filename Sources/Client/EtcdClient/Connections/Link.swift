@@ -331,7 +331,9 @@ final class Link {
         lastProbe = asked
         let (probe, isNew) = (early ?? Probe(over: connection), early == nil)
         self.probe = probe
-        awaitProbe(on: connection, responseTimeout)
+        // If all first probes are late, calls take the link that times out first. That must not be the same for every client.
+        let spread = standing == .untried ? surroundings.jitter(1...1.2) : 1
+        awaitProbe(on: connection, responseTimeout.scaled(by: spread))
         probe.whenAnswered { [self] objection in
             if isNew {
                 learnedTimeout = min(max(Self.minimumTimeout, (surroundings.now - asked) * 4), Self.maximumTimeout)
