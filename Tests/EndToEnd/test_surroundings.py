@@ -87,8 +87,8 @@ def test_many_lookups_read_a_large_hosts_file_once(directory):
     script = 'ip link set lo up && mount --bind hosts /etc/hosts && { "$@"; cat /proc/$$/io; }'
     namespaces = ["unshare", "--net", "--mount", *(["--user", "--map-root-user"] if os.geteuid() else [])]
     done = subprocess.run(
-        [*namespaces, "sh", "-c", script, "sh", TOOLS / "etcdctl", f"--endpoints={endpoints}", "--command-timeout=3s", "get", "key"],
-        cwd=directory, capture_output=True, text=True, timeout=90, check=False)
+        [*namespaces, "sh", "-c", script, "sh", TOOLS / "etcdctl", f"--endpoints={endpoints}", "--command-timeout=3s",
+         "get", "key"], cwd=directory, capture_output=True, text=True, timeout=90, check=False)
     counters = dict(line.split(": ") for line in done.stdout.splitlines())
     assert len(hosts) <= int(counters["rchar"]) < 2 * len(hosts), done.stderr
 
