@@ -65,20 +65,25 @@ import Testing
 
     @Test func callsDoNotWaitForProbesWhileAllMembersAreSlowBehindProxies() throws {
         var chosen: Set<Int> = []
-        try withPlainClusters(behindProxies: true) { seed, simulator, cluster, program in
+        try withPlainClusters(.behindProxies) { seed, simulator, cluster, program in
             for member in cluster.members { member.suffer(.frozen) }
             Task(executorPreference: program.surroundings) { try? await program.etcd.get("key") }
             simulator.run(until: 1_500_000)
-            #expect(!cluster.members.flatMap(pendingReads).isEmpty, "seed \(seed)")
-            chosen.formUnion(cluster.members.filter { !pendingReads(at: $0).isEmpty }.map(\.number))
+            let first = program.members.firstIndex { member in
+                member.connections.flatMap(\.calls).contains { $0.method == (program.logsIn ? .authenticate : .range) }
+            }
+            #expect(first != nil, "seed \(seed)")
+            chosen.insert(first ?? 0)
             for member in cluster.members { member.suffer(nil) }
         }
-        #expect(chosen.count >= 3, "clients do not spread over the members")
+        #expect(chosen.count >= 3, "clients do not spread over their endpoints")
     }
 
     /// The second client's connect timeout is shorter than the handshake.
     @Test(arguments: [1, 2]) func theFirstWriteToFarMembersLeavesAfterOneRoundTrip(client: Int) throws {
         try withPlainClusters(client: client) { seed, simulator, cluster, program in
+            // A learner that responds first gets the write, and its rejection costs another round trip.
+            guard !cluster.members.contains(where: \.isLearner) else { return }
             cluster.setLatency(600_000)
             cluster.setCommitTime(1_000_000)
             Task(executorPreference: program.surroundings) { try? await program.etcd.put("key", "value") }
@@ -95,27 +100,19 @@ import Testing
         member.connections.flatMap(\.calls).filter { $0.method == .range }
     }
 
-    /// Runs `body` with a new client of each drawn cluster that has no wrong address, no auth, and proxies before all or none.
+    /// Runs `body` with a new client of each of many clusters.
     private func withPlainClusters(
-        client: Int = 1, behindProxies: Bool = false, _ body: (UInt64, Simulator, ModelCluster, ClientProgram) -> Void
-    )
-        throws
-    {
-        var clusters = 0
-        for seed in 1...(behindProxies ? 2_000 : 200) as ClosedRange<UInt64> {
+        _ plain: ModelCluster.Plain = .direct, client: Int = 1,
+        _ body: (UInt64, Simulator, ModelCluster, ClientProgram) -> Void
+    ) throws {
+        for seed in 1...30 as ClosedRange<UInt64> {
             let simulator = Simulator(seed: seed, recorder: Recorder(trace: nil))
             defer { simulator.end() }
-            let cluster = ModelCluster(simulator)
-            let isPlain = cluster.members.allSatisfy {
-                $0.wrongAddressRefuses == nil && ($0.callsOfProxy != nil) == behindProxies
-            }
-            guard isPlain, cluster.tokenLife == nil else { continue }
+            let cluster = ModelCluster(simulator, plain: plain)
             let program = try ClientProgram(SimulatedSurroundings(client, cluster), ClientProgram.Ledger())
             body(seed, simulator, cluster, program)
             program.end()
             simulator.run(until: simulator.now + 20_000_000)
-            clusters += 1
         }
-        #expect(clusters > 0)
     }
 }

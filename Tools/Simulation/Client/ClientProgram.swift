@@ -17,6 +17,8 @@ final class ClientProgram: @unchecked Sendable {
     let surroundings: SimulatedSurroundings
     let ledger: Ledger
     let logsIn: Bool
+    /// In the order of its endpoints.
+    let members: [ModelMember]
     var random: SimulationRandom
     private(set) var running = 0
     private(set) var isEnding = false
@@ -33,7 +35,7 @@ final class ClientProgram: @unchecked Sendable {
         self.surroundings = surroundings
         self.ledger = ledger
         var random = surroundings.cluster.simulator.makeRandom()
-        let members = surroundings.cluster.members.shuffled(using: &random)
+        members = surroundings.cluster.members.shuffled(using: &random)
         let hosts = surroundings.isBalanced ? ["balancer"] : members.map { "m\($0.number)" }
         var configuration = Etcd.Configuration(endpoints: try hosts.map { try Etcd.Endpoint($0) })
         configuration.surroundings = surroundings

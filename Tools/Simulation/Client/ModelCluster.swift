@@ -48,13 +48,18 @@ final class ModelCluster {
 
     var now: Int64 { simulator.now }
 
-    init(_ simulator: Simulator) {
+    /// A cluster with no wrong address and no auth, for a test of one behaviour.
+    enum Plain { case direct, behindProxies }
+
+    init(_ simulator: Simulator, plain: Plain? = nil) {
         self.simulator = simulator
         var random = simulator.makeRandom()
-        tokenLife = random.pick([nil, 2_000_000, 2_000_000, 300_000_000])
+        tokenLife = plain == nil ? random.pick([nil, 2_000_000, 2_000_000, 300_000_000]) : nil
         tokensAge = random.one(in: 2)
         self.random = random
-        members = (0..<(self.random.one(in: 3) ? 4 : 3)).map { ModelMember($0, isLearner: $0 == 3, self) }
+        members = (0..<(self.random.one(in: 3) ? 4 : 3)).map {
+            ModelMember($0, isLearner: $0 == 3, plain: plain, self)
+        }
         tick()
     }
 

@@ -46,13 +46,14 @@ final class ModelMember {
     var takesPart: Bool { ![.killed, .frozen, .isolated, .stalled].contains(trouble) }
     var hasLeader: Bool { takesPart && cluster.hasLeader }
 
-    init(_ number: Int, isLearner: Bool, _ cluster: ModelCluster) {
+    init(_ number: Int, isLearner: Bool, plain: ModelCluster.Plain?, _ cluster: ModelCluster) {
         self.number = number
         self.isLearner = isLearner
         self.cluster = cluster
         dialect = cluster.random.pick(Dialect.allCases)
-        callsOfProxy = cluster.random.one(in: 3) ? cluster.random.pick([7, 30]) : nil
-        wrongAddressRefuses = cluster.random.one(in: 3) ? cluster.random.one(in: 2) : nil
+        let hasProxy = plain.map { $0 == .behindProxies } ?? cluster.random.one(in: 3)
+        callsOfProxy = hasProxy ? cluster.random.pick([7, 30]) : nil
+        wrongAddressRefuses = plain == nil && cluster.random.one(in: 3) ? cluster.random.one(in: 2) : nil
     }
 
     // MARK: Trouble
