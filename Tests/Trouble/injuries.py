@@ -4,13 +4,15 @@
     python Tests/Trouble/injuries.py --injuries 20 --members ours,3.5,3.5
 
 No client may get a wrong byte or miss an acknowledged write. After each injury the member must list all keys, hash like the
-others and send a snapshot again, by itself. Only a member whose log is ruined, or which has nobody of its kind to be repaired
-from, is put through `etcdctl member replace`. An older copy of `db` may have keys of which a compaction has left no trace; only
-then may a member wait for `etcdutl decide`. Genuine members are never injured, and must come to no harm.
+others and send a snapshot again, by itself, and all must have one lineage. Only a member whose log is ruined, or which has
+nobody of its kind to be repaired from, is put through `etcdctl member replace`. An older copy of `db` may have keys of which a
+compaction has left no trace; only then may a member wait for `etcdutl decide`. Genuine members are never injured, and must come
+to no harm.
 Exits with 1 at the first violation, and then keeps the members' directories and logs.
 """
 
 import argparse
+import json
 import os
 import random
 import shutil
@@ -24,6 +26,7 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "EndToEnd"))
 
@@ -33,7 +36,7 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 from witnesses import Witnesses  # noqa: E402
 from wounds import WOUNDS, Target  # noqa: E402
 
-from harness import metrics, settings  # noqa: E402
+from harness import settings  # noqa: E402
 from harness.api import Failure  # noqa: E402
 from harness.cluster import OURS, Cluster, ClusterMember  # noqa: E402
 from harness.waiting import halt  # noqa: E402
@@ -81,6 +84,21 @@ def files(member: ClusterMember) -> dict[str, Path]:
         except FileNotFoundError:
             continue
     return found
+
+
+def lineage(member: ClusterMember) -> tuple[int, list[tuple[int, int]]] | None:
+    """The origin of its store and where each term begins, as it tells its peers; None while it cannot tell."""
+    status = member.call("Maintenance.Status", timeout=5)
+    if isinstance(status, Failure):
+        return None
+    span = json.dumps({"after": status.header.revision, "through": status.header.revision}).encode()
+    question = Request(f"{member.peer_url}/swift-etcd/v1/history", span, {"X-Etcd-Cluster-ID": f"{status.header.cluster_id:x}"})
+    try:
+        with urlopen(question, timeout=5) as response:
+            told = json.load(response)["lineage"]
+    except OSError:
+        return None
+    return (told["origin"], [(term["number"], term["first"]) for term in told["terms"]]) if "origin" in told else None
 
 
 class Run:
@@ -136,6 +154,12 @@ class Run:
             return False
         return not isinstance(member.call("Maintenance.Snapshot", timeout=20), Failure) and "db" in files(member)
 
+    def have_one_lineage(self) -> bool:
+        if len(self.ours) < 2:
+            return True
+        first, *others = (lineage(member) for member in self.ours)
+        return first is not None and all(other == first for other in others)
+
     def injure(self, number: int, member: ClusterMember) -> None:
         choice, history = self.choice, self.witnesses.history
         # The index is saved only by a graceful stop.
@@ -171,6 +195,8 @@ class Run:
         began = time.monotonic()
         outcome = self.recover(member, kind, is_running=state == "running", may_wait=(kind, wound) == ("db", "older copy"))
         print(f"{outcome} after {time.monotonic() - began:.1f} s", flush=True)
+        # A member that has lost its history file or a part of its log is still injured until its comparisons have made up for it.
+        self.wait(self.have_one_lineage, "the members to have one lineage")
         self.outcomes[kind, outcome] += 1
         if outcome == "repaired":
             self.repair_seconds.append(time.monotonic() - began)
@@ -205,10 +231,6 @@ class Run:
             return is_well or not member.is_running or (is_alone and member.log().count(REPAIRING) > repairs)
 
         self.wait(is_over, f"{member} to heal", member)
-        if is_well and kind == "history" and len(self.ours) > 1:
-            # It learns its lineage again by its second comparison, of the whole store. Until then it is still injured.
-            name, url = "swift_etcd_hash_comparisons_total", f"http://{member.endpoint}"
-            self.wait(lambda: metrics.scrape(url)[name].value(result="agreed") > 2, f"{member} to learn its lineage", member)
         if is_well and is_decided:
             return "decided"
         if is_well:

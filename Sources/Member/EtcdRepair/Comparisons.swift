@@ -243,18 +243,16 @@ struct Comparisons {
     }
 
     /// Whose lineage to take if the stores are equal. A member that does not know its origin takes any that has one. Otherwise it takes
-    /// the leader's if that could not repair it, so that all end with one.
+    /// the leader's if that says anything else, so that all end with one and each can repair the others when it leads.
     private func lineageSource(
         among members: [UInt64], in poll: HashPoll, _ facts: Integrity.Facts
     ) -> (member: UInt64, lineage: Lineage)? {
         guard let own = facts.position.lineage else { return nil }
         for member in members {
             guard let theirs = poll.reports[member]?.wellFormedLineage, theirs.origin != nil else { continue }
-            let common = own.at(min(own.through, theirs.through))
-            let isStranger =
-                theirs.origin != own.origin || theirs.forcing != own.forcing
-                || theirs.relation(to: common) != .continues
-            if own.origin == nil || member == facts.leader && isStranger { return (member, theirs) }
+            if own.origin == nil || member == facts.leader && own.wouldChange(byAdopting: theirs) {
+                return (member, theirs)
+            }
         }
         return nil
     }

@@ -1,6 +1,7 @@
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdMVCC
+import EtcdRaftMessages
 import Testing
 
 @testable import EtcdRepair
@@ -328,6 +329,27 @@ private struct Scene {
         #expect(leader.pass(seconds: 60) == ["2: choose origin"])
         var stranger = Scene(.ours(hash: 8), .down, lineage: unknown, leader: 1)
         #expect(stranger.pass(seconds: 60) == ["2: dispute [2]", "7: refuse clients"])
+    }
+
+    /// Entries stay unseen in a snapshot of etcd, or in a log that was lost.
+    @Test(arguments: 2...8 as ClosedRange<UInt64>, [true, false])
+    func aFollowerAndItsLeaderCanRepairEachOtherWhateverOneHasNotSeen(lastSeen: UInt64, isLeaders: Bool) throws {
+        let log = ".a .b .cd .ef"
+        let entries = log.split(separator: " ").enumerated().flatMap { number, term in
+            term.utf8.map { (number + 2, $0) }
+        }
+        for lastUnseen in lastSeen + 1...9 {
+            var partial = Lineage(log).at(lastSeen).at(lastUnseen)
+            for (place, (term, letter)) in entries.enumerated() {
+                partial.note(Entry(term: UInt64(term), index: UInt64(place + 1), data: letter == 0x2e ? [] : [letter]))
+            }
+            let (leaders, own) = isLeaders ? (partial, Lineage(log)) : (Lineage(log), partial)
+            var scene = Scene(.ours(hash: 7, leaders), .down, lineage: own)
+            #expect(scene.pass(seconds: 60).count <= 1, "it adopts once at most")
+            let learned = try #require(scene.facts.position.lineage)
+            #expect(learned.relation(to: leaders) == .continues, "unseen up to \(lastUnseen)")
+            #expect(leaders.relation(to: learned) == .continues, "unseen up to \(lastUnseen)")
+        }
     }
 
     @Test func aLeaderGivesItsStoreOnlyWithinOneHistoryAndWithAMajority() {

@@ -9,7 +9,7 @@ import EtcdMessages
 ///
 /// - Nothing automatic takes the last copy of an acknowledged write out of its place.
 /// - No member applies the entries of another history to its store.
-/// - No member goes on serving what differs from its cluster.
+/// - No member goes on serving what differs from its cluster, or with another lineage than its leader.
 ///
 /// Each key is put once and never deleted, so a store is judged by its contents alone.
 final class Ledger {
@@ -31,6 +31,7 @@ final class Ledger {
     /// The key before each one, in the first store that had it.
     private var predecessors: [String: String] = [:]
     private var differentSince: [Pair: Int64] = [:]
+    private var otherLineageSince: [Pair: Int64] = [:]
     /// The keys over which each machine has refused clients since the operator last changed anything.
     private var disputed: [Int: Set<String>] = [:]
 
@@ -89,6 +90,7 @@ final class Ledger {
                 "m\(process.machine.number) serves again, and nothing has decided for it")
         }
         guard world.isHealed else { return }
+        checkLineages(of: serving)
         let stores = serving.map { (process: $0, contents: contents(on: $0.machine)) }
         let earlier = exchange(&differentSince, with: [:])
         for (one, own) in stores {
@@ -103,6 +105,26 @@ final class Ledger {
                 world.recorder.check(
                     world.simulator.now - since <= Self.maximumDifference,
                     "m\(pair.one) and m\(pair.other) go on serving different stores")
+            }
+        }
+    }
+
+    /// Whichever of the two leads next could not repair the other.
+    private func checkLineages(of serving: [MemberProcess]) {
+        let earlier = exchange(&otherLineageSince, with: [:])
+        for follower in serving {
+            for leader in serving where leader.opened.memberID == follower.core.leader && leader.machine.isAtHome {
+                let (own, theirs) = (follower.core.history.record.lineage, leader.core.history.record.lineage)
+                let beginnings = [own, theirs].map { $0.at(min(own.through, theirs.through)).terms.map(\.first) }
+                guard follower.isPeer(of: leader), leader.isPeer(of: follower), beginnings[0] != beginnings[1] else {
+                    continue
+                }
+                let pair = Pair(one: follower.machine.number, other: leader.machine.number)
+                let since = earlier[pair] ?? world.simulator.now
+                otherLineageSince[pair] = since
+                world.recorder.check(
+                    world.simulator.now - since <= Self.maximumDifference,
+                    "m\(pair.one) keeps another lineage than its leader m\(pair.other)")
             }
         }
     }

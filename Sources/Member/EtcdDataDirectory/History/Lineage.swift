@@ -129,6 +129,12 @@ package struct Lineage: Codable, Equatable, Sendable {
         self = adopted
     }
 
+    package func wouldChange(byAdopting other: Lineage) -> Bool {
+        var adopted = self
+        adopted.adopt(other)
+        return (adopted.origin, adopted.forcing, adopted.terms) != (origin, forcing, terms)
+    }
+
     /// Whether the store has never had a key. The entries of term 1 only add the first members.
     private var holdsNothing: Bool { origin == Self.empty && terms.allSatisfy { $0.number == 1 } }
 
