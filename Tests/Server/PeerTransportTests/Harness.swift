@@ -150,8 +150,8 @@ final class Node: Sendable {
 }
 
 /// Two transports that know each other.
-func pair(_ second: Node? = nil) async throws -> (Node, Node) {
-    let one = try await Node(1)
+func pair(_ second: Node? = nil, writeTimeout: Int64? = nil) async throws -> (Node, Node) {
+    let one = try await Node(1, writeTimeout: writeTimeout)
     let two: Node
     if let second { two = second } else { two = try await Node(2) }
     one.transport.setPeer(2, urls: [two.url])

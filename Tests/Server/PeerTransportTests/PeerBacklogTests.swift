@@ -37,7 +37,8 @@ import Testing
     @Test("A stream is not read while its messages wait for the owner, and heartbeats do not wait with them")
     func backPressure() async throws {
         let limit = 2 << 20
-        let (one, two) = try await pair(Node(2, takes: false, backlogBytes: limit))
+        // Once their own stream has timed out, appends take that of the heartbeats.
+        let (one, two) = try await pair(Node(2, takes: false, backlogBytes: limit), writeTimeout: 3_600_000)
         var index: UInt64 = 0
         // Above what the sockets and the sender's queue hold.
         for _ in 0..<4096 where one.log.now.unreachable.isEmpty {
