@@ -19,6 +19,8 @@ final class TiredOperator {
         case forceNewCluster
         /// Removes what etcd does not know.
         case tidy
+        /// Leaves the gap in the lineage that a snapshot of etcd leaves, since no simulated member is etcd.
+        case skipTerm
         /// A value changes in the file of a stopped member, perhaps before it has checksums.
         case changeValue
         case misapply
@@ -128,6 +130,15 @@ final class TiredOperator {
                 for name in try disk.list(paths.member) where name != "wal" && name != "snap" {
                     try disk.remove("\(paths.member)/\(name)")
                 }
+            }
+        case .skipTerm:
+            restart(machine) {
+                let file = HistoryFile(beside: "\(paths.member)/snap", on: disk)
+                guard var record = file.read(), record.lineage.origin != nil,
+                    let term = record.lineage.terms.dropFirst(2).dropLast().last
+                else { return }
+                record.lineage.adopt(record.lineage.at(term.first - 1).at(term.last))
+                try file.write(record)
             }
         case .changeValue:
             restart(machine) {
