@@ -260,18 +260,22 @@ def test_streams_that_end_with_an_error(member_with, binary):
     """A message that is none ends a stream, and is counted by what the stream is for."""
     member = member_with(binary).start()
     calls = Calls(member)
-    for path in ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"):
-        assert isinstance(calls.client.raw(path, b"\xff\xff\xff"), Failure)
-    expected = {
-        (("API", "watch"), ("Type", "receive")): 1, (("API", "lease-keepalive"), ("Type", "receive")): 1}
-    wait_until(
-        lambda: series(scrape(member).get("etcd_network_server_stream_failures_total")) == expected, "the failures")
+
+    def failures():
+        return series(scrape(member).get("etcd_network_server_stream_failures_total"))
+
     # One that its client gives up is no failure.
     watch = calls.watch()
     watch.created(key=b"k")
     watch.close()
     wait_until(lambda: scrape(member)["etcd_debugging_mvcc_watch_stream_total"].value() == 0, "the watch's end")
-    assert series(scrape(member).get("etcd_network_server_stream_failures_total")) == expected
+    assert not failures()
+    # gRPC ends such a stream before etcd sees the error, so etcd now and then takes it for one that was given up.
+    sent = 10
+    for path in ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive") * sent:
+        assert isinstance(calls.client.raw(path, b"\xff\xff\xff"), Failure)
+    expected = {(("API", kind), ("Type", "receive")): sent for kind in ("watch", "lease-keepalive")}
+    wait_until(lambda: failures().keys() == expected.keys() if member.is_genuine else failures() == expected, "the failures")
     calls.close()
 
 
