@@ -13,9 +13,11 @@ import pytest
 from harness import metrics
 from harness.api import Failure
 from harness.cluster import GO, OURS
+from harness.lineage import lineage
 from harness.load import Load
 from harness.waiting import wait_until
 from test_damage import MARK, damage, fill
+from test_mixed_clusters import SNAPSHOTS, write_much
 
 pytestmark = pytest.mark.ours_only
 
@@ -197,6 +199,39 @@ def test_a_member_of_etcd_counts_for_the_majority(cluster_with):
     injure(member)
     assert_repaired(cluster, member)
     cluster.assert_equal_hashes()
+
+
+def assert_repairs_once_it_leads(cluster, donor, member) -> None:
+    """The donor leads only after the damage, so whatever it knows of `member` it has learned under etcd."""
+    wait_until(lambda: lineage(member) and lineage(member) == lineage(donor), "both to have one lineage")
+    member.stop()
+    database(member).unlink()
+    cluster.move_leader(donor)
+    member.launch()
+    wait_until(lambda: REPAIRED in member.log(), f"{member} to be repaired")
+    member.wait_healthy()
+    reconnect(member)
+    cluster.assert_equal_hashes()
+
+
+def test_a_member_that_took_a_snapshot_of_etcd_repairs_one_that_saw_the_entries(cluster_with):
+    cluster = cluster_with(GO, OURS, OURS, **SNAPSHOTS)
+    upstream, donor, member = cluster.members
+    cluster.move_leader(upstream)
+    donor.stop()
+    for leader in (member, upstream):
+        cluster.move_leader(leader)
+        write_much(leader, leader.name)
+    seen = lineage(member)
+    donor.start()
+    assert_repairs_once_it_leads(cluster, donor, member)
+    assert lineage(member)[1][:len(seen[1])] == seen[1]
+
+
+def test_members_that_only_etcd_has_led_repair_each_other(cluster_with):
+    cluster = cluster_with(GO, GO, **SNAPSHOTS)
+    write_much(cluster.leader(), "before")
+    assert_repairs_once_it_leads(cluster, cluster.add(OURS), cluster.add(OURS))
 
 
 def test_among_members_of_etcd_it_stops_serving_and_harms_nobody(cluster_with):

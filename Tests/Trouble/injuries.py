@@ -12,7 +12,6 @@ Exits with 1 at the first violation, and then keeps the members' directories and
 """
 
 import argparse
-import json
 import os
 import random
 import shutil
@@ -26,7 +25,6 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from urllib.request import Request, urlopen
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "EndToEnd"))
 
@@ -39,6 +37,7 @@ from wounds import WOUNDS, Target  # noqa: E402
 from harness import settings  # noqa: E402
 from harness.api import Failure  # noqa: E402
 from harness.cluster import OURS, Cluster, ClusterMember  # noqa: E402
+from harness.lineage import lineage  # noqa: E402
 from harness.waiting import halt  # noqa: E402
 
 # Short elections and frequent snapshots: a third of the injuries hit the leader, and a run of minutes has many .snap files.
@@ -84,21 +83,6 @@ def files(member: ClusterMember) -> dict[str, Path]:
         except FileNotFoundError:
             continue
     return found
-
-
-def lineage(member: ClusterMember) -> tuple[int, list[tuple[int, int]]] | None:
-    """The origin of its store and where each term begins, as it tells its peers; None while it cannot tell."""
-    status = member.call("Maintenance.Status", timeout=5)
-    if isinstance(status, Failure):
-        return None
-    span = json.dumps({"after": status.header.revision, "through": status.header.revision}).encode()
-    question = Request(f"{member.peer_url}/swift-etcd/v1/history", span, {"X-Etcd-Cluster-ID": f"{status.header.cluster_id:x}"})
-    try:
-        with urlopen(question, timeout=5) as response:
-            told = json.load(response)["lineage"]
-    except OSError:
-        return None
-    return (told["origin"], [(term["number"], term["first"]) for term in told["terms"]]) if "origin" in told else None
 
 
 class Run:

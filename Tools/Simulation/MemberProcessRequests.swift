@@ -213,6 +213,7 @@ extension MemberProcess {
                             memberID: machine.memberID, hash: hash.hash, compactRevision: hash.compactRevision,
                             currentRevision: hash.currentRevision)))
             }
+        case .history where !machine.tellsHistory && !world.isHealed: answer(.failed)
         case .history(let span): ask({ .reportHistory(span, $0) }) { answer($0.map { .history($0) } ?? .failed) }
         case .readsStoreV2: answer(.readsStoreV2(true))
         }

@@ -43,6 +43,8 @@ final class SimulatedMachine {
     /// Whether the operator defragments the database before the next start.
     var defragmentsOffline = false
     var conditions = ConditionTimes()
+    /// If not, it responds to no comparison until the world is healed.
+    var tellsHistory = true
     private(set) var runs: UInt64 = 0
     /// Whether the last process ended while it rewrote its database file.
     private var endedInDefragmentation = false

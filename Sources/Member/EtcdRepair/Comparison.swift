@@ -34,7 +34,9 @@ struct Comparison {
         poll.own = earlier.position
         let rank = { (voter: UInt64) in (preferred.firstIndex(of: voter) ?? .max, voter) }
         unasked = facts.otherVoters.sorted { rank($0) < rank($1) }[...]
-        ask(after == nil ? unasked.count : poll.needed, &out)
+        // Any voter may have seen what the leader has not, and the followers learn from the leader.
+        let asksAll = after == nil || facts.isLeader && facts.position.lineage?.hasGaps == true
+        ask(asksAll ? unasked.count : poll.needed, &out)
         poll.ask(facts.memberID, .digest(span), &out)
     }
 

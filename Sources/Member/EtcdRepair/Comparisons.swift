@@ -134,7 +134,7 @@ struct Comparisons {
         if let claimant = facts.claimant, !facts.removed.contains(claimant) {
             dispute.add([claimant], inWholeStore: true, beyondKeys: nil, now: facts.now, &out)
         }
-        if facts.mustChooseOrigin { out.add(.chooseOrigin) }
+        if facts.isLeader, facts.position.lineage?.origin == nil { out.add(.chooseOrigin) }
         if facts.isLeader { out.add(.confirm(revision: revision)) }
         rest(facts, &out)
     }
@@ -175,8 +175,7 @@ struct Comparisons {
         // The other side may have found a difference in older revisions.
         let accusers = poll.reports.filter { $0.value.opponents?.contains(facts.memberID) == true }.keys
         if !overruled.isSuperset(of: accusers) { wholeIsDue = .min }
-        let teacher = lineageSource(among: poll.agreeing, in: poll, facts)
-        let lacksLineage = teacher != nil || verdict == .agreed && facts.mustChooseOrigin
+        let lesson = LineageLesson(poll, facts)
         if verdict == .agreed, poll.isIndependent {
             if !facts.isConfirmed {
                 wholeIsDue = .min
@@ -185,9 +184,9 @@ struct Comparisons {
             }
         }
         // Members of etcd never answer, and the whole store is not read for them.
-        let isDue = (facts.now >= wholeIsDue || lacksLineage) && !poll.reports.isEmpty || dispute.isOpen
+        let isDue = (facts.now >= wholeIsDue || lesson != nil) && !poll.reports.isEmpty || dispute.isOpen
         if whole == nil, isDue, facts.now >= wholeMayBegin {
-            compareWhole(at: earlier, first: teacher?.member, facts, &out)
+            compareWhole(at: earlier, first: lesson?.teacher, facts, &out)
         }
         rest(facts, &out)
     }
@@ -217,11 +216,7 @@ struct Comparisons {
         wholeMayBegin = facts.now + max(facts.pause / 2, work * Self.wholeShare)
         guard comparison.generation == facts.generation, verdict != .outvoted, !isKeysAlone else { return }
         if poll.isIndependent { out.add(.confirm(revision: comparison.span.through)) }
-        if let teacher = lineageSource(among: poll.agreeing, in: poll, facts) {
-            out.add(.adopt(teacher.lineage))
-        } else if verdict == .agreed, facts.mustChooseOrigin {
-            out.add(.chooseOrigin)
-        }
+        if let lesson = LineageLesson(poll, facts) { out.add(lesson.action) }
     }
 
     /// A difference is only told: members of etcd 3.4 each salt a password themselves. One that is seen once may be a change under way.
@@ -240,21 +235,6 @@ struct Comparisons {
         guard let own = poll.own.members else { return }
         let others = poll.agreeing.filter { poll.reports[$0]?.members ?? own != own }
         if !others.isEmpty { out.note(.otherVoters(than: others)) }
-    }
-
-    /// Whose lineage to take if the stores are equal. A member that does not know its origin takes any that has one. Otherwise it takes
-    /// the leader's if that says anything else, so that all end with one and each can repair the others when it leads.
-    private func lineageSource(
-        among members: [UInt64], in poll: HashPoll, _ facts: Integrity.Facts
-    ) -> (member: UInt64, lineage: Lineage)? {
-        guard let own = facts.position.lineage else { return nil }
-        for member in members {
-            guard let theirs = poll.reports[member]?.wellFormedLineage, theirs.origin != nil else { continue }
-            if own.origin == nil || member == facts.leader && own.wouldChange(byAdopting: theirs) {
-                return (member, theirs)
-            }
-        }
-        return nil
     }
 
     private func isWholeCompared(_ facts: Integrity.Facts) -> Bool { facts.now < wholeIsDue && whole == nil }
@@ -318,5 +298,4 @@ struct Comparisons {
 
 extension Integrity.Facts {
     fileprivate var isConfirmed: Bool { position.isConfirmed == true }
-    fileprivate var mustChooseOrigin: Bool { isLeader && position.lineage?.origin == nil }
 }

@@ -93,7 +93,7 @@ package struct Integrity {
         case readDecision
         /// The store is that of a member with this history.
         case adopt(Lineage)
-        /// Give the store an origin: a majority has the same, and nobody knows where it came from.
+        /// Give the store an origin: other voters have the same, and nobody knows where it came from.
         case chooseOrigin
         /// See ``HistoryRecord/confirmedRevision``.
         case confirm(revision: Int64)

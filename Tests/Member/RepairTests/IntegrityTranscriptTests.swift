@@ -1,7 +1,6 @@
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdMVCC
-import EtcdRaftMessages
 import Testing
 
 @testable import EtcdRepair
@@ -331,25 +330,41 @@ private struct Scene {
         #expect(stranger.pass(seconds: 60) == ["2: dispute [2]", "7: refuse clients"])
     }
 
-    /// Entries stay unseen in a snapshot of etcd, or in a log that was lost.
-    @Test(arguments: 2...8 as ClosedRange<UInt64>, [true, false])
-    func aFollowerAndItsLeaderCanRepairEachOtherWhateverOneHasNotSeen(lastSeen: UInt64, isLeaders: Bool) throws {
+    @Test(arguments: 3...9 as ClosedRange<UInt64>, [1, 2, 3] as [UInt64])
+    func aMemberEndsWithAllThatItOrTheVotersWhichItAsksHaveSeen(firstUnseen: UInt64, leader: UInt64) {
         let log = ".a .b .cd .ef"
-        let entries = log.split(separator: " ").enumerated().flatMap { number, term in
-            term.utf8.map { (number + 2, $0) }
+        for lastUnseen in firstUnseen...9 {
+            let (whole, partial) = (Lineage(log), Lineage(log, without: firstUnseen...lastUnseen))
+            var knowing = Scene(.ours(hash: 7, partial), .ours(hash: 7, partial), lineage: whole, leader: leader)
+            #expect(knowing.pass(seconds: 60) == [] && knowing.facts.position.lineage == whole)
+            // The only one that knows comes late. A follower hears of it through its leader.
+            var learning = Scene(.ours(hash: 7, partial), .down, lineage: partial, leader: leader)
+            #expect(learning.pass(seconds: 60) == [])
+            learning.peers[1] = .ours(hash: 7, whole)
+            #expect(learning.pass(seconds: 60).count == (leader == 2 ? 0 : 1))
+            #expect(learning.facts.position.lineage == (leader == 2 ? partial : whole))
         }
-        for lastUnseen in lastSeen + 1...9 {
-            var partial = Lineage(log).at(lastSeen).at(lastUnseen)
-            for (place, (term, letter)) in entries.enumerated() {
-                partial.note(Entry(term: UInt64(term), index: UInt64(place + 1), data: letter == 0x2e ? [] : [letter]))
-            }
-            let (leaders, own) = isLeaders ? (partial, Lineage(log)) : (Lineage(log), partial)
-            var scene = Scene(.ours(hash: 7, leaders), .down, lineage: own)
-            #expect(scene.pass(seconds: 60).count <= 1, "it adopts once at most")
-            let learned = try #require(scene.facts.position.lineage)
-            #expect(learned.relation(to: leaders) == .continues, "unseen up to \(lastUnseen)")
-            #expect(leaders.relation(to: learned) == .continues, "unseen up to \(lastUnseen)")
+    }
+
+    @Test func aStoreThatDiffersFillsNoGap() {
+        let partial = Lineage(".a .b .c", without: 3...4)
+        var scene = Scene(.ours(hash: 7, partial), .ours(hash: 8, Lineage(".a .b .c")), lineage: partial, leader: 1)
+        #expect(scene.pass(seconds: 60) == [] && scene.facts.position.lineage == partial)
+    }
+
+    @Test func underEtcdTheFirstOfTheVotersThatAgreeChoosesTheOrigin() {
+        let unknown = Lineage(".a", origin: nil)
+        func transcript(_ third: Scene.Peer, leader: Scene.Peer = .etcd(hash: 7), id: UInt64 = 1) -> [String] {
+            var scene = Scene(leader, third, .etcd(hash: 7), .etcd(hash: 7), lineage: unknown)
+            scene.facts.memberID = id
+            return scene.pass(seconds: 60)
         }
+        #expect(transcript(.ours(hash: 7, unknown)) == ["2: choose origin"])
+        #expect(transcript(.ours(hash: 7, unknown), id: 9) == [])
+        #expect(transcript(.ours(hash: 7, Lineage(".a", chosen: 5)), id: 9) == ["2: adopt origin 5"])
+        #expect(transcript(.ours(hash: 7, unknown), leader: .ours(hash: 7, unknown)) == [])
+        #expect(transcript(.etcd(hash: 7)) == [])
+        #expect(!transcript(.ours(hash: 8, unknown)).contains { $0.hasSuffix("origin") })
     }
 
     @Test func aLeaderGivesItsStoreOnlyWithinOneHistoryAndWithAMajority() {

@@ -14,6 +14,18 @@ extension Lineage {
             }
         }
     }
+
+    /// The same for a member that got the entries in `gap` as a snapshot of etcd, or has lost them with its log.
+    init(_ log: String, without gap: ClosedRange<UInt64>) {
+        self = Lineage(log).at(gap.lowerBound - 1).at(gap.upperBound)
+        var index: UInt64 = 0
+        for (number, term) in log.split(separator: " ", omittingEmptySubsequences: false).enumerated() {
+            for letter in term.utf8 {
+                index += 1
+                note(Entry(term: UInt64(number + 2), index: index, data: letter == 0x2e ? [] : [letter]))
+            }
+        }
+    }
 }
 
 /// Which store may take the place of which.
@@ -112,6 +124,51 @@ extension Lineage {
         }
     }
 
+    @Test func twoMembersOfOneHistoryEndWithWhatEitherHasSeen() {
+        let log = ".a .bc . .de .f"
+        let whole = Lineage(log)
+        let gaps = (3...whole.through).flatMap { first in (first...whole.through).map { first...$0 } }
+        let accounts = [whole] + gaps.map { Lineage(log, without: $0) }
+        for own in accounts {
+            for theirs in accounts {
+                var merged = own
+                merged.adopt(theirs)
+                #expect(merged.isWellFormed && !merged.contradicts(whole), "\(own) from \(theirs)")
+                #expect(merged.lastUnseen == min(own.lastUnseen, theirs.lastUnseen))
+                for seen in own.terms + theirs.terms {
+                    #expect(merged.terms.contains { $0.first <= seen.first && seen.last <= $0.last })
+                }
+                #expect(own.wouldLearn(from: theirs) == (merged != own), "\(own) from \(theirs)")
+                #expect(!merged.wouldChange(byAdopting: theirs) && !merged.wouldChange(byAdopting: own))
+                for end in 2..<whole.through {
+                    var (behind, ahead) = (own.at(end), own)
+                    behind.adopt(theirs)
+                    ahead.adopt(theirs.at(end))
+                    #expect([behind, ahead].allSatisfy { $0.isWellFormed && !$0.contradicts(whole) })
+                }
+            }
+        }
+    }
+
+    @Test func aPartOfATermThatTheTeacherHasForgottenContradictsNobody() {
+        let log = Array(repeating: ".ab", count: Lineage.maximumTerms + 2).joined(separator: " ")
+        let whole = Lineage(log)
+        for behind in 0...12 as ClosedRange<UInt64> {
+            let end = whole.through - behind
+            var learner = Lineage(log, without: 4...8).at(end)
+            learner.adopt(whole)
+            #expect(learner.isWellFormed && !learner.contradicts(Lineage(".ab .ab .ab .ab .ab")))
+        }
+    }
+
+    @Test(arguments: [Lineage(".a .bc .d", origin: 7), Lineage(".a .bc .d", chosen: 7), Lineage(".x .bc .d")])
+    func anotherHistoryFillsNoGap(other: Lineage) {
+        var own = Lineage(".a .bc .d", without: 3...4)
+        #expect(!own.wouldLearn(from: other))
+        own.adopt(other)
+        #expect(own == other)
+    }
+
     @Test func aMemberThatHadNothingDoesNotKnowTheOriginOfASnapshot() {
         #expect(Lineage("").at(4).origin == nil && Lineage(".ab").at(4).origin == Lineage.empty)
     }
@@ -177,7 +234,7 @@ extension Lineage {
                 changed[place] = value
                 guard var decoded = changed.withUnsafeBytes({ Lineage(decoding: $0) }) else { continue }
                 decoded.adopt(lineage)
-                #expect(decoded.at(3).through == 3)
+                #expect(decoded.isWellFormed && decoded.at(3).through == 3)
             }
         }
     }

@@ -10,6 +10,7 @@ import EtcdMessages
 /// - Nothing automatic takes the last copy of an acknowledged write out of its place.
 /// - No member applies the entries of another history to its store.
 /// - No member goes on serving what differs from its cluster, or with another lineage than its leader.
+/// - No member forgets entries of its history, unless it gets another store.
 ///
 /// Each key is put once and never deleted, so a store is judged by its contents alone.
 final class Ledger {
@@ -32,6 +33,8 @@ final class Ledger {
     private var predecessors: [String: String] = [:]
     private var differentSince: [Pair: Int64] = [:]
     private var otherLineageSince: [Pair: Int64] = [:]
+    /// What each machine's process had at the last check.
+    private var lineages: [Int: (run: UInt64, generation: Int, lineage: Lineage)] = [:]
     /// The keys over which each machine has refused clients since the operator last changed anything.
     private var disputed: [Int: Set<String>] = [:]
 
@@ -40,6 +43,9 @@ final class Ledger {
     }
 
     func operated() { disputed = [:] }
+
+    /// The operator has taken the lineage from the process on `machine`.
+    func forgot(on machine: SimulatedMachine) { (lineages[machine.number], areLineagesTrue) = (nil, false) }
 
     /// The member on `machine` has decided by itself to replace its store by the one at `path`.
     func replaces(on machine: SimulatedMachine, byDatabaseAt path: String) {
@@ -78,6 +84,7 @@ final class Ledger {
     /// To be called a few times a second.
     func checkServing() {
         let processes = world.machines.compactMap(\.process)
+        processes.forEach(checkMemory)
         for process in processes where process.loop.refusesClients && disputed[process.machine.number] == nil {
             disputed[process.machine.number] = contestedKeys(of: process, by: process.core.history.record.opponents)
         }
@@ -107,6 +114,25 @@ final class Ledger {
                     "m\(pair.one) and m\(pair.other) go on serving different stores")
             }
         }
+    }
+
+    private func checkMemory(of process: MemberProcess) {
+        let (number, history) = (process.machine.number, process.core.history)
+        let (run, now) = (process.machine.runs, history.record.lineage)
+        let chosen = lineages.values.map(\.lineage.origin)
+        guard let last = lineages.updateValue((run, history.generation, now), forKey: number),
+            (last.run, last.generation) == (run, history.generation)
+        else { return }
+        let before = last.lineage
+        if before.origin == nil, now.isOriginChosen, !chosen.contains(now.origin),
+            world.leader?.machine.tellsHistory == false, world.leader !== process
+        {
+            world.recorder.note(.originChosenByFollower, number)
+        }
+        guard (before.origin, before.forcing) == (now.origin, now.forcing) else { return }
+        if now.lastUnseen < before.lastUnseen { world.recorder.note(.gapFilled, number) }
+        world.recorder.check(
+            now.lastUnseen <= before.lastUnseen, "m\(number) forgets its history up to entry \(now.lastUnseen)")
     }
 
     /// Whichever of the two leads next could not repair the other.

@@ -21,6 +21,8 @@ final class TiredOperator {
         case tidy
         /// Leaves the gap in the lineage that a snapshot of etcd leaves, since no simulated member is etcd.
         case skipTerm
+        /// Leaves the followers as if they had joined by a snapshot of etcd, which goes on leading.
+        case joinEtcd
         /// A value changes in the file of a stopped member, perhaps before it has checksums.
         case changeValue
         case misapply
@@ -137,8 +139,20 @@ final class TiredOperator {
                 guard var record = file.read(), record.lineage.origin != nil,
                     let term = record.lineage.terms.dropFirst(2).dropLast().last
                 else { return }
-                record.lineage.adopt(record.lineage.at(term.first - 1).at(term.last))
+                // Only another history takes the place of what a member has seen.
+                var partial = record.lineage.at(term.first - 1).at(term.last)
+                let forcing = exchange(&partial.forcing, with: Lineage.Forcing(id: 0, index: .max))
+                record.lineage.adopt(partial)
+                record.lineage.forcing = forcing
                 try file.write(record)
+            }
+        case .joinEtcd:
+            guard let leader = world.leader else { return }
+            leader.machine.tellsHistory = false
+            for process in world.machines.compactMap(\.process) where process !== leader {
+                let through = process.core.history.record.lineage.through
+                process.core.history.record.lineage = Lineage(origin: nil).at(through)
+                ledger.forgot(on: process.machine)
             }
         case .changeValue:
             restart(machine) {

@@ -113,10 +113,12 @@ package struct Lineage: Codable, Equatable, Sendable {
         isOriginChosen = true
     }
 
-    /// The whole store was found equal to that of a member with the history `other`.
+    /// The whole store was found equal to that of a member with the history `other`. Within one history, the result has what either
+    /// has seen.
     package mutating func adopt(_ other: Lineage) {
         invariant(other.origin != nil, "a history is adopted from a member that does not know it")
         var adopted = other.at(min(through, other.through))
+        if isOneHistory(with: other) { adopted.merge(at(adopted.through)) }
         for term in terms where term.last > adopted.through {
             if adopted.terms.last?.number == term.number {
                 adopted.terms[adopted.terms.count - 1].last = term.last
@@ -124,15 +126,45 @@ package struct Lineage: Codable, Equatable, Sendable {
                 adopted.append(term)
             }
         }
-        adopted.lastUnseen = max(adopted.lastUnseen, lastUnseen)
+        if lastUnseen > adopted.through { adopted.lastUnseen = max(adopted.lastUnseen, lastUnseen) }
         adopted.through = through
         self = adopted
     }
 
+    /// Both end at one index. The one whose gaps end first has all entries from there on, and the other adds to those before.
+    private mutating func merge(_ other: Lineage) {
+        let (fuller, rest) = other.lastUnseen < lastUnseen ? (other, self) : (self, other)
+        let parts = fuller.terms + rest.at(min(fuller.lastUnseen, through)).terms
+        (terms, lastUnseen) = ([], fuller.lastUnseen)
+        for term in parts.sorted(by: { $0.first < $1.first }) {
+            if let last = terms.last, last.number == term.number {
+                terms[terms.count - 1].last = max(last.last, term.last)
+            } else {
+                append(term)
+            }
+        }
+    }
+
+    private func isOneHistory(with other: Lineage) -> Bool {
+        (origin == nil || origin == other.origin) && forcing == other.forcing && !forks(from: other)
+    }
+
+    /// Whether some entries were not seen.
+    package var hasGaps: Bool { lastUnseen > 0 }
+
     package func wouldChange(byAdopting other: Lineage) -> Bool {
         var adopted = self
         adopted.adopt(other)
-        return (adopted.origin, adopted.forcing, adopted.terms) != (origin, forcing, terms)
+        return adopted != self
+    }
+
+    /// Whether `other` is of this history and has seen entries in its gaps.
+    package func wouldLearn(from other: Lineage) -> Bool {
+        guard isOneHistory(with: other) else { return false }
+        var adopted = self
+        adopted.adopt(other)
+        let end = min(lastUnseen, through)
+        return adopted.lastUnseen < lastUnseen || adopted.at(end).terms != at(end).terms
     }
 
     /// Whether the store has never had a key. The entries of term 1 only add the first members.
