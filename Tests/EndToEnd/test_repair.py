@@ -234,6 +234,26 @@ def test_members_that_only_etcd_has_led_repair_each_other(cluster_with):
     assert_repairs_once_it_leads(cluster, cluster.add(OURS), cluster.add(OURS))
 
 
+def test_a_founder_that_migrates_last_takes_the_snapshot_of_those_that_joined(cluster_with):
+    """Only its log shows that the store began empty, so the others have made up an origin."""
+    cluster = cluster_with(GO, GO, **SNAPSHOTS)
+    founder, other = cluster.members
+    founder.put("gone")
+    write_much(founder, "before")
+    leader, _ = cluster.add(OURS), cluster.add(OURS)
+    cluster.move_leader(leader)
+    cluster.remove(other)
+    wait_until(lambda: lineage(leader), "an origin")
+    founder.stop()
+    leader.ask("KV.DeleteRange", key=b"gone")
+    write_much(leader, "after")
+    founder.kind = OURS
+    founder.start()
+    reconnect(founder)
+    cluster.assert_equal_hashes()
+    assert founder.get("gone", serializable=True) is None
+
+
 def test_among_members_of_etcd_it_stops_serving_and_harms_nobody(cluster_with):
     cluster = filled(cluster_with, GO, GO, OURS)
     first, second, member = cluster.members

@@ -51,7 +51,7 @@ def test_workloads_do_their_work(workload):
 
 
 def test_the_operator_causes_repairs_and_replacements():
-    search("operated replacementJudged repairBegan endedWithLeader gapFilled originChosenByFollower", "--operator")
+    search("operated replacementJudged repairBegan endedWithLeader gapFilled originChosenByFollower trialPassed", "--operator")
 
 
 def test_small_stores_take_the_paths_of_large_ones():

@@ -27,7 +27,7 @@ final class Recorder {
         case backupLineBegun, backupTakenOver, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
         case backupReplayed, backupVerified, standbyCompared, backupClusterRestored, backupTimeRestored
         case majorityLost, decisionNeeded, wrongSnapshotDropped
-        case operated, replacementJudged, endedWithLeader, gapFilled, originChosenByFollower
+        case operated, replacementJudged, endedWithLeader, gapFilled, originChosenByFollower, trialPassed
         case disturbed, leaderStalled, waitedForStore, readFromWAL, readForWatchers, readCompactedHistory
         case waitedForCompaction, prefetched, waitedForSnapshot
         case readMoved, readCopied, readTimedOut, readEndedNearQuota

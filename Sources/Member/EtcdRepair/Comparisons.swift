@@ -31,7 +31,8 @@ struct Comparisons {
     /// See ``Integrity/Facts/isRewritten``, as of the start.
     private var isRewritten = false
     private var isOutvoted = false
-    /// Whether a majority or a confirmed voter has the same whole store. Clients need not wait for the others, one of which may be frozen.
+    /// Whether a majority, a confirmed voter or all that respond have the same whole store. Clients need not wait for the others, one of
+    /// which may be frozen.
     private var hasMatched = false
     /// Whether this member has the flags for etcd's checks.
     let raisesAlarms: Bool
@@ -56,6 +57,11 @@ struct Comparisons {
     private var comparesKeysAlone = false
     /// The voters that agreed last. They are asked early, so that one which is down delays a single comparison.
     private var agreeing: [UInt64] = []
+    /// The voters that responded to the last comparison of new revisions; nil before the first.
+    private var responding: Set<UInt64>?
+    /// Voters that have the same whole store and are no majority, as among members of etcd. Reading it again would show no more
+    /// until another one responds.
+    private var minority: Set<UInt64> = []
     /// The voters against which members of etcd have confirmed this store. Those can hash only all of it, and are not asked again for
     /// each new revision.
     private var overruled: Set<UInt64> = []
@@ -91,10 +97,7 @@ struct Comparisons {
         if whole?.take(ticket, result, facts, &out) == true, let finished = whole.take() {
             return finish(whole: finished, facts, &out)
         }
-        if isOnTrial, let poll = whole?.poll, poll.differing.isEmpty {
-            let isConfirmed = poll.agreeing.contains { poll.reports[$0]?.isConfirmed == true }
-            hasMatched = isConfirmed || poll.verdict == .agreed
-        }
+        defer { followTrial() }
         switch state {
         case .pausing(ticket):
             dispute.follow(facts, &out)
@@ -120,6 +123,13 @@ struct Comparisons {
         // The result belongs to another protocol.
         case .idle, .pausing, .leading: return
         }
+    }
+
+    private mutating func followTrial() {
+        guard isOnTrial, let poll = whole?.poll, poll.differing.isEmpty else { return }
+        let isConfirmed = poll.agreeing.contains { poll.reports[$0]?.isConfirmed == true }
+        let hasAll = !poll.agreeing.isEmpty && responding?.isSubset(of: poll.agreeing) == true
+        hasMatched = isConfirmed || hasAll || poll.verdict == .agreed
     }
 
     private mutating func rest(_ facts: Integrity.Facts, _ out: inout Outbox) {
@@ -153,6 +163,8 @@ struct Comparisons {
         let poll = comparison.poll
         comparePasswords(poll, &out)
         compareVoters(poll, &out)
+        responding = Set(poll.reports.keys)
+        if !minority.isEmpty, !minority.isSuperset(of: poll.reports.keys) { (minority, wholeIsDue) = ([], .min) }
         let leaderChecks = facts.isLeader ? true : poll.reports[facts.leader]?.raisesAlarms
         if raisesAlarms, let leaderChecks, judges == leaderChecks {
             (judges, wholeIsDue) = (!leaderChecks, .min)
@@ -163,8 +175,9 @@ struct Comparisons {
         }
         let verdict = conclude(comparison, facts, &out)
         guard verdict != .outvoted || !isJudged(poll) else { return state = .idle }
-        undecided = verdict == .agreed ? 0 : undecided + 1
-        if verdict == .agreed { revision = max(revision, comparison.span.through) }
+        let isCompared = verdict == .agreed || !minority.isEmpty && minority == Set(poll.agreeing)
+        undecided = isCompared ? 0 : undecided + 1
+        if isCompared { revision = max(revision, comparison.span.through) }
         if verdict != .agreed {
             hadMajority = false
         } else if whole == nil, !exchange(&hadMajority, with: true), wholeFailures > 0 {
@@ -208,7 +221,9 @@ struct Comparisons {
         let verdict = showsNothing ? .undecided : conclude(comparison, facts, &out)
         comparesKeysAlone = !isKeysAlone && verdict == .undecided && poll.hasOtherBases
         wholeFailures = verdict == .agreed ? 0 : wholeFailures + 1
-        if verdict != .agreed { wholeIsDue = .min }
+        let isUnanimous = !isKeysAlone && poll.agreeing.count == poll.reports.count
+        minority = verdict == .undecided && isUnanimous ? Set(poll.agreeing) : []
+        if verdict != .agreed, minority.isEmpty { wholeIsDue = .min }
         if !poll.agreeing.isEmpty || !poll.differing.isEmpty || wholeFailures >= Self.attempts { isUnverified = false }
         // What took longer than reading the file was a stall, not work.
         // The first attempts without a verdict are repeated soon: wrong values may be served, or clients refused.

@@ -31,7 +31,7 @@ package struct Integrity {
         /// ``OwnHistory/generation``.
         package var generation = 0
         package var isDamaged = false
-        /// ``HistoryRecord/isRewritten``.
+        /// ``HistoryRecord/isRewritten``, until ``Action/passTrial``.
         package var isRewritten = false
         /// The first entry that can be sent. A member that is further behind needs a snapshot.
         package var firstIndex: UInt64 = 1
@@ -97,6 +97,8 @@ package struct Integrity {
         case chooseOrigin
         /// See ``HistoryRecord/confirmedRevision``.
         case confirm(revision: Int64)
+        /// See ``HistoryRecord/hasPassedTrial``.
+        case passTrial
         case sendStore(to: UInt64, repair: UInt64)
         case confirmBase(UInt64, Bool)
         case raiseAlarm(member: UInt64)
@@ -190,6 +192,7 @@ package struct Integrity {
     package mutating func take(_ ticket: Ticket, _ result: Result, _ facts: Facts) -> [Action] {
         if !isStopped {
             comparisons.take(ticket, result, facts, &out)
+            if facts.isRewritten, serves, !facts.isDamaged, !comparisons.isOnTrial { out.add(.passTrial) }
             for place in checks.indices { checks[place].take(ticket, result, facts, &out) }
         }
         donations.take(ticket, result, facts, &out)

@@ -8,25 +8,27 @@ struct LineageLesson {
     let teacher: UInt64?
     let action: Integrity.Action
 
-    /// The leader's lineage holds where two differ. Any voter's gives an origin to a member without one, and fills gaps.
     init?(_ poll: HashPoll, _ facts: Integrity.Facts) {
         guard let own = facts.position.lineage else { return nil }
-        for member in poll.agreeing {
-            guard let theirs = poll.reports[member]?.wellFormedLineage, theirs.origin != nil else { continue }
-            let teaches = member == facts.leader ? own.wouldChange(byAdopting: theirs) : own.wouldLearn(from: theirs)
-            if own.origin == nil || teaches {
-                (teacher, action) = (member, .adopt(theirs))
-                return
-            }
+        let peers = poll.agreeing.compactMap { member in
+            poll.reports[member]?.wellFormedLineage.map { (member: member, lineage: $0) }
         }
-        guard own.origin == nil, Self.choosesOrigin(poll, facts) else { return nil }
+        // A leader of etcd tells no history.
+        let isLeaderSilent = poll.asked.contains(facts.leader) && poll.reports[facts.leader] == nil
+        // The leader's lineage holds where two differ, and without that the one that precedes. Any voter's fills gaps.
+        let source = peers.first { member, theirs in
+            guard theirs.origin != nil else { return false }
+            if own.origin == nil || member == facts.leader { return own.wouldChange(byAdopting: theirs) }
+            return isLeaderSilent && theirs.precedes(own) || own.wouldLearn(from: theirs)
+        }
+        if let source {
+            (teacher, action) = (source.member, .adopt(source.lineage))
+            return
+        }
+        // One member chooses. That takes no majority, since only an equal store takes the origin on.
+        guard own.origin == nil, let first = peers.first?.member,
+            facts.isLeader || isLeaderSilent && facts.isVoter && facts.memberID < first
+        else { return nil }
         (teacher, action) = (nil, .chooseOrigin)
-    }
-
-    /// The leader does. If that tells no history, as etcd, the first of the voters that agree does.
-    private static func choosesOrigin(_ poll: HashPoll, _ facts: Integrity.Facts) -> Bool {
-        if facts.isLeader { return poll.verdict == .agreed }
-        guard facts.isVoter, poll.asked.contains(facts.leader), poll.reports[facts.leader] == nil else { return false }
-        return poll.agreeing.first { poll.reports[$0] != nil }.map { facts.memberID < $0 } ?? false
     }
 }

@@ -129,9 +129,10 @@ package struct OwnHistory {
             // Within one history, both have been compared with a majority up to there.
             return .puts(since: label.isConfirmed ? record.confirmedRevision ?? 0 : 0)
         }
-        // A made-up origin contradicts none, so only the keys can show that two origins are one history.
+        // A made-up origin contradicts none, so only the keys can show that two origins are one history. A store that is not
+        // confirmed, such as one from etcd, has had no occasion to take the cluster's origin.
         let haveTwoOrigins = own.origin != nil && theirs.origin != nil && own.origin != theirs.origin
-        return haveTwoOrigins ? .putsAndKeys : .puts(since: 0)
+        return haveTwoOrigins && record.isConfirmed ? .putsAndKeys : .puts(since: 0)
     }
 
     /// A leader's snapshot at `index` has replaced the store, with a database that has the entries up to `applied`.

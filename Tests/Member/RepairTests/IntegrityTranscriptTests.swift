@@ -32,6 +32,9 @@ private struct Scene {
     var peersRecords: UInt64?
     var peersMembers: UInt64?
     var hasQuorum = true
+    /// Whether each pause brings a revision.
+    var isWritten = false
+    private(set) var wholeHashes = 0
     var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5, isConfirmed: true))
     private var integrity: Integrity
     private var due: [(time: Int64, ticket: Ticket, work: Integrity.Work)] = []
@@ -59,6 +62,11 @@ private struct Scene {
         while let next = due.indices.min(by: { due[$0].time < due[$1].time }), due[next].time <= end {
             let (time, ticket, work) = due.remove(at: next)
             facts.now = time
+            if case .digest(let span) = work, span.after == nil { wholeHashes += 1 }
+            if isWritten, case .pause = work {
+                facts.position.index += 1
+                facts.position.revision += 1
+            }
             var result = result(of: work)
             if compactsMeanwhile, case .history(var report) = result, report.digest?.base == -1 {
                 firstAfterCompaction = min(firstAfterCompaction, (due.map(\.ticket).max() ?? ticket) + 1)
@@ -104,7 +112,8 @@ private struct Scene {
             let digest = HistoryDigest(
                 base: span.after ?? -1, hash: span.after == nil || differsInNewRevisions ? hash : 7)
             var report = HistoryReport(
-                index: 10, revision: 5, digest: digest, lineage: lineage, isConfirmed: isConfirmed)
+                index: facts.position.index, revision: facts.position.revision, digest: digest, lineage: lineage,
+                isConfirmed: isConfirmed)
             (report.opponents, report.raisesAlarms) = (peersOpponents, peersRaiseAlarms)
             (report.passwords, report.records) = (peersPasswords, peersRecords)
             report.members = peersMembers
@@ -142,6 +151,7 @@ private struct Scene {
                 facts.position.lineage?.choose(origin: 99)
                 line = "choose origin"
             case .confirm: if exchange(&facts.position.isConfirmed, with: true) != true { line = "confirm" }
+            case .passTrial: facts.isRewritten = false
             case .sendStore(let member, _): line = "send store to \(member)"
             case .confirmBase(_, let isConfirmed): line = "base \(isConfirmed)"
             case .raiseAlarm(let member): line = "alarm for \(member)"
@@ -172,7 +182,11 @@ private struct Scene {
         #expect(transcript(.ours(hash: 8), .down) == ["1: dispute [2]", "5: refuse clients"])
         #expect(transcript(.frozen, .ours(hash: 7)).first == "1: begin to serve")
         var five = Scene(.ours(hash: 7, isConfirmed: false), .frozen, .frozen, .frozen, isRewritten: true)
-        #expect(five.pass(seconds: 5) == [])
+        five.facts.fileSize = 2 << 30
+        #expect(five.pass(seconds: 3) == [] && five.facts.isRewritten)
+        #expect(five.pass(seconds: 5) == ["4: begin to serve"] && !five.facts.isRewritten)
+        var disputed = Scene(.ours(hash: 8), .frozen, .frozen, .frozen, isRewritten: true)
+        #expect(!disputed.pass(seconds: 600).contains { $0.hasSuffix("serve") } && disputed.facts.isRewritten)
         #expect(transcript(.etcd(hash: 7), .etcd(hash: 7)) == ["1: begin to serve"])
         #expect(transcript(.down, .down, leader: 0) == [])
     }
@@ -344,6 +358,34 @@ private struct Scene {
             #expect(learning.pass(seconds: 60).count == (leader == 2 ? 0 : 1))
             #expect(learning.facts.position.lineage == (leader == 2 ? partial : whole))
         }
+    }
+
+    @Test(arguments: [false, true], [1, 2, 3] as [UInt64])
+    func aMinorityAmongEtcdHashesItsStoreOnceUntilAnotherVoterResponds(isWritten: Bool, leader: UInt64) {
+        var scene = Scene(.ours(hash: 7), .etcd(hash: 7), .etcd(hash: 7), .etcd(hash: 7), leader: leader)
+        scene.isWritten = isWritten
+        #expect(scene.pass(seconds: 3_600) == [] && scene.wholeHashes == 1)
+        scene.peers[2] = .ours(hash: 7)
+        #expect(scene.pass(seconds: 3_600) == [] && scene.wholeHashes == 2)
+    }
+
+    @Test(arguments: [
+        (Lineage(".a"), Lineage(".a", chosen: 7)), (Lineage(".a", chosen: 8), Lineage(".a", chosen: 7)),
+        (Lineage(".a").forced(at: 2), Lineage(".a")), (Lineage(".a").forced(at: 2), Lineage(".a").forced(at: 1)),
+    ])
+    func underEtcdEqualStoresSettleOnOneLineage(yielding: Lineage, holding: Lineage) {
+        for (own, theirs) in [(yielding, holding), (holding, yielding)] {
+            var scene = Scene(.etcd(hash: 7), .ours(hash: 7, theirs), lineage: own)
+            #expect(scene.pass(seconds: 60).count == (own == holding ? 0 : 1))
+            #expect(scene.facts.position.lineage == holding)
+        }
+    }
+
+    @Test func aLeaderChoosesAnOriginWithoutAMajorityOfOurs() {
+        let unknown = Lineage(".a", origin: nil)
+        var scene = Scene(
+            .ours(hash: 7, unknown), .etcd(hash: 7), .etcd(hash: 7), .etcd(hash: 7), lineage: unknown, leader: 1)
+        #expect(scene.pass(seconds: 60) == ["2: choose origin"])
     }
 
     @Test func aStoreThatDiffersFillsNoGap() {

@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdDisk
 import EtcdRaftMessages
 import EtcdRepair
 import Testing
@@ -13,6 +14,12 @@ extension Lineage {
                 note(Entry(term: UInt64(number + 2), index: through + 1, data: letter == 0x2e ? [] : [letter]))
             }
         }
+    }
+
+    func forced(at index: UInt64) -> Lineage {
+        var result = self
+        result.forcing = Forcing(id: 9, index: index)
+        return result
     }
 
     /// The same for a member that got the entries in `gap` as a snapshot of etcd, or has lost them with its log.
@@ -169,6 +176,13 @@ extension Lineage {
         #expect(own == other)
     }
 
+    @Test(arguments: [Lineage(".a .bc .d", chosen: 7), Lineage(".a .bc .d").forced(at: 2)])
+    func aMemberKeepsWhatItHasSeenUnderAnotherOriginOrForcing(own: Lineage) {
+        var adopted = own
+        adopted.adopt(Lineage(".a .bc .d", without: 3...5))
+        #expect(adopted == Lineage(".a .bc .d"))
+    }
+
     @Test func aMemberThatHadNothingDoesNotKnowTheOriginOfASnapshot() {
         #expect(Lineage("").at(4).origin == nil && Lineage(".ab").at(4).origin == Lineage.empty)
     }
@@ -283,5 +297,19 @@ extension Lineage {
             type: .snapshot, to: 2, context: SnapshotLabel(leader, isConfirmed: true, repair: nil).encoded)
         message.snapshot = Snapshot(data: [], metadata: SnapshotMetadata(confState: ConfState(), index: 4, term: 2))
         #expect(OwnHistory(record, records: 0, at: 2).demand(on: message) == expected)
+        record.confirmedRevision = nil
+        #expect(OwnHistory(record, records: 0, at: 2).demand(on: message) == .puts(since: 0), "as from etcd")
+    }
+
+    @Test func aTrialHoldsOnlyUntilTheFileIsInDoubtAgain() throws {
+        let disk = MemoryDisk()
+        try disk.createDirectory("member")
+        let file = HistoryFile(beside: "member/snap", on: disk)
+        var record = HistoryRecord(Lineage(".a"))
+        (record.isRewritten, record.hasPassedTrial) = (true, true)
+        try file.write(record)
+        #expect(file.read() == record)
+        record.confirmedRevision = nil
+        #expect(record.isRewritten && !record.hasPassedTrial)
     }
 }

@@ -34,7 +34,7 @@ final class Ledger {
     private var differentSince: [Pair: Int64] = [:]
     private var otherLineageSince: [Pair: Int64] = [:]
     /// What each machine's process had at the last check.
-    private var lineages: [Int: (run: UInt64, generation: Int, lineage: Lineage)] = [:]
+    private var lineages: [Int: (run: UInt64, generation: Int, record: HistoryRecord)] = [:]
     /// The keys over which each machine has refused clients since the operator last changed anything.
     private var disputed: [Int: Set<String>] = [:]
 
@@ -119,17 +119,19 @@ final class Ledger {
     private func checkMemory(of process: MemberProcess) {
         let (number, history) = (process.machine.number, process.core.history)
         let (run, now) = (process.machine.runs, history.record.lineage)
-        let chosen = lineages.values.map(\.lineage.origin)
-        guard let last = lineages.updateValue((run, history.generation, now), forKey: number),
+        let chosen = lineages.values.map(\.record.lineage.origin)
+        guard let last = lineages.updateValue((run, history.generation, history.record), forKey: number),
             (last.run, last.generation) == (run, history.generation)
         else { return }
-        let before = last.lineage
+        let before = last.record.lineage
         if before.origin == nil, now.isOriginChosen, !chosen.contains(now.origin),
             world.leader?.machine.tellsHistory == false, world.leader !== process
         {
             world.recorder.note(.originChosenByFollower, number)
         }
-        guard (before.origin, before.forcing) == (now.origin, now.forcing) else { return }
+        if last.record.isRewritten, !last.record.hasPassedTrial, history.record.hasPassedTrial {
+            world.recorder.note(.trialPassed, number)
+        }
         if now.lastUnseen < before.lastUnseen { world.recorder.note(.gapFilled, number) }
         world.recorder.check(
             now.lastUnseen <= before.lastUnseen, "m\(number) forgets its history up to entry \(now.lastUnseen)")

@@ -3,6 +3,7 @@ import EtcdDataDirectory
 import EtcdDisk
 import EtcdMVCC
 import EtcdMembership
+import EtcdWireFormat
 
 /// A person who does to the members' files whatever can be done to them, at any moment and to any number of members at once.
 final class TiredOperator {
@@ -139,11 +140,16 @@ final class TiredOperator {
                 guard var record = file.read(), record.lineage.origin != nil,
                     let term = record.lineage.terms.dropFirst(2).dropLast().last
                 else { return }
-                // Only another history takes the place of what a member has seen.
-                var partial = record.lineage.at(term.first - 1).at(term.last)
-                let forcing = exchange(&partial.forcing, with: Lineage.Forcing(id: 0, index: .max))
-                record.lineage.adopt(partial)
-                record.lineage.forcing = forcing
+                // In its encoding, later terms add to the earlier ones, and a later end replaces the first.
+                var rest = WireWriter()
+                rest.varint(3, record.lineage.through)
+                for later in record.lineage.terms where later.first > term.last {
+                    for number in [later.number, later.first, later.last, UInt64(later.fingerprint)] {
+                        rest.alwaysVarint(4, number)
+                    }
+                }
+                let bytes = record.lineage.at(term.first - 1).at(term.last).encoded + rest.bytes
+                record.lineage = bytes.withUnsafeBytes { Lineage(decoding: $0) } ?? record.lineage
                 try file.write(record)
             }
         case .joinEtcd:

@@ -113,12 +113,12 @@ package struct Lineage: Codable, Equatable, Sendable {
         isOriginChosen = true
     }
 
-    /// The whole store was found equal to that of a member with the history `other`. Within one history, the result has what either
-    /// has seen.
+    /// The whole store was found equal to that of a member with the history `other`. Unless the two contradict each other, the
+    /// result has what either has seen.
     package mutating func adopt(_ other: Lineage) {
         invariant(other.origin != nil, "a history is adopted from a member that does not know it")
         var adopted = other.at(min(through, other.through))
-        if isOneHistory(with: other) { adopted.merge(at(adopted.through)) }
+        if !contradicts(other) { adopted.merge(at(adopted.through)) }
         for term in terms where term.last > adopted.through {
             if adopted.terms.last?.number == term.number {
                 adopted.terms[adopted.terms.count - 1].last = term.last
@@ -145,10 +145,6 @@ package struct Lineage: Codable, Equatable, Sendable {
         }
     }
 
-    private func isOneHistory(with other: Lineage) -> Bool {
-        (origin == nil || origin == other.origin) && forcing == other.forcing && !forks(from: other)
-    }
-
     /// Whether some entries were not seen.
     package var hasGaps: Bool { lastUnseen > 0 }
 
@@ -160,11 +156,20 @@ package struct Lineage: Codable, Equatable, Sendable {
 
     /// Whether `other` is of this history and has seen entries in its gaps.
     package func wouldLearn(from other: Lineage) -> Bool {
-        guard isOneHistory(with: other) else { return false }
+        guard origin == other.origin, forcing == other.forcing, !forks(from: other) else { return false }
         var adopted = self
         adopted.adopt(other)
         let end = min(lastUnseen, through)
         return adopted.lastUnseen < lastUnseen || adopted.at(end).terms != at(end).terms
+    }
+
+    /// An order in which equal stores settle on one origin and forcing without a leader. What the others may already share comes first:
+    /// the earlier forcing, and an origin that was chosen.
+    package func precedes(_ other: Lineage) -> Bool {
+        func rank(_ one: Lineage) -> [UInt64] {
+            (one.forcing.map { [1, $0.index, $0.id] } ?? [0]) + [one.isOriginChosen ? 0 : 1, one.origin ?? .max]
+        }
+        return rank(self).lexicographicallyPrecedes(rank(other))
     }
 
     /// Whether the store has never had a key. The entries of term 1 only add the first members.

@@ -117,7 +117,7 @@ extension MemberCore {
         facts.compactedRevision = applier.store.compactedRevision
         facts.generation = history.generation
         facts.isDamaged = isDamaged
-        facts.isRewritten = history.record.isRewritten
+        facts.isRewritten = history.record.isRewritten && !history.record.hasPassedTrial
         facts.firstIndex = firstAvailableIndex
         facts.receivers = Set(transfers.underWay.keys)
         facts.fileSize = applier.backend.fileSize

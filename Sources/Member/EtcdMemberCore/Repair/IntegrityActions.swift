@@ -21,6 +21,7 @@ extension MemberLoop {
             case .confirm(let revision):
                 // Later revisions are saved with the next snapshot.
                 if exchange(&core.history.record.confirmedRevision, with: revision) != nil { continue }
+            case .passTrial: core.history.record.hasPassedTrial = true
             case .readDecision: pending.backendWork.append(.readDecision)
             case .sendStore(let member, let repair): core.donateStore(to: member, repair: repair)
             case .confirmBase(let id, let isConfirmed):
@@ -80,7 +81,7 @@ extension MemberLoop {
 extension Integrity.Action {
     fileprivate var changesHistory: Bool {
         switch self {
-        case .dispute, .adopt, .chooseOrigin, .confirm: true
+        case .dispute, .adopt, .chooseOrigin, .confirm, .passTrial: true
         default: false
         }
     }
