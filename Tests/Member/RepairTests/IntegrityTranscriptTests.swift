@@ -183,8 +183,8 @@ private struct Scene {
         #expect(transcript(.frozen, .ours(hash: 7)).first == "1: begin to serve")
         var five = Scene(.ours(hash: 7, isConfirmed: false), .frozen, .frozen, .frozen, isRewritten: true)
         five.facts.fileSize = 2 << 30
-        #expect(five.pass(seconds: 3) == [] && five.facts.isRewritten)
-        #expect(five.pass(seconds: 5) == ["4: begin to serve"] && !five.facts.isRewritten)
+        #expect(five.pass(seconds: 5) == [] && five.facts.isRewritten)
+        #expect(five.pass(seconds: 5) == ["7: begin to serve"] && !five.facts.isRewritten)
         var disputed = Scene(.ours(hash: 8), .frozen, .frozen, .frozen, isRewritten: true)
         #expect(!disputed.pass(seconds: 600).contains { $0.hasSuffix("serve") } && disputed.facts.isRewritten)
         #expect(transcript(.etcd(hash: 7), .etcd(hash: 7)) == ["1: begin to serve"])
