@@ -5,12 +5,13 @@ import re
 import shutil
 import subprocess
 import urllib.request
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from harness import settings
-from harness.api import Failure
+from harness.api import Client, Failure
 from harness.cluster import OURS
 from harness.member import clean_environment
 from harness.waiting import wait_until
@@ -437,6 +438,39 @@ def test_a_database_is_copied_unless_it_is_the_one_that_was_left(cluster_with, c
     member.start()
     wait_until(lambda: value_of(member, "swift_etcd_hash_comparisons_total", result="agreed") >= 2, "the store to be confirmed")
     assert len(list(database(member).parent.glob("db.found.*"))) == copies
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+@pytest.mark.parametrize("checksums", ["copied along", "removed"])
+def test_a_database_of_an_earlier_life_is_never_served(cluster_with, end, checksums):
+    cluster = cluster_with(OURS, OURS, OURS)
+    member, leader, _ = cluster.members
+    leader.put("a", "earlier")
+    cluster.wait_applied(cluster.revision())
+    member.stop()
+    old = shutil.copytree(member.data_dir / "member", member.directory / "old")
+    cluster.kill_all()
+    for one in cluster.members:
+        shutil.rmtree(one.data_dir)
+    cluster.start().each(reconnect)
+    for key in "abcdef":
+        leader.put(key, "now")
+    cluster.move_leader(leader)
+    wait_until(lambda: value_of(member, "swift_etcd_hash_comparisons_total", result="agreed") >= 2, "the store to be confirmed")
+    getattr(member, end)()
+    shutil.copy(old / "snap/db", database(member))
+    (member.data_dir / "member/checksums").unlink()
+    if checksums == "copied along":
+        shutil.copy(old / "checksums", member.data_dir / "member")
+    member.launch()
+
+    def is_judged() -> bool:
+        with closing(Client(member.endpoint)) as client:
+            response = client.call("KV.Range", key=b"a", serializable=True, timeout=1)
+        assert isinstance(response, Failure) or response.kvs[0].value == b"now"
+        return WAITS in member.log() or REPAIRED in member.log()
+
+    wait_until(is_judged, "the others to outvote it")
 
 
 def test_a_learner_compares_its_store_when_the_only_voter_has_started(cluster_with):

@@ -166,6 +166,8 @@ package struct DataDirectory {
         } else {
             restored = try .create(configuration, paths, disk: disk, options: surroundings.logOptions)
         }
+        let startID = restored.memberID ^ surroundings.unixMilliseconds
+        Incarnation(in: paths.member, on: disk).establish(for: backend.database, fresh: startID)
         var stateMachine = StateMachineFiles(
             configuration, disk: disk, snapshots: snapshots, database: paths.database, memberID: restored.memberID,
             clusterID: restored.clusterID)
@@ -173,9 +175,7 @@ package struct DataDirectory {
         try restored.takeSentDatabase(stateMachine, backend: &backend)
         let isOwnFile = restored.owns(backend)
         try restored.replaceMissingSnapshot(backend, in: snapshots, servesStoreV2: configuration.v2.isEnabled)
-        let forcing = Lineage.Forcing(
-            id: restored.memberID ^ surroundings.unixMilliseconds,
-            index: max(restored.hardState.commit, backend.consistentIndex))
+        let forcing = Lineage.Forcing(id: startID, index: max(restored.hardState.commit, backend.consistentIndex))
         if !isNew {
             if configuration.forcesNewCluster { try restored.refuseToForceIfRemoved(backend) }
             try restored.coverApplied(backend, snapshots, isForced: configuration.forcesNewCluster)
@@ -216,6 +216,7 @@ package struct DataDirectory {
         // So may have an unrecorded past, and a lone member has nobody to ask.
         let mayHaveForked = history.isUnrecorded && restored.members == ([restored.memberID], [])
         history.isUnrecorded = false
+        if meetsOtherFile { history.needsTrial = true }
         if isForced || meetsOtherFile || mayHaveForked {
             history.lineage.forcing = isForced || meetsOtherFile ? forcing : Lineage.Forcing(id: forcing.id, index: 0)
             try explaining("cannot record the new history in \(paths.member)") {

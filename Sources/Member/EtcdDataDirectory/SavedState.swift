@@ -28,7 +28,9 @@ package struct SavedState {
         func path(_ name: Substring) -> String { (folder + [name]).joined(separator: "/") }
         index = SavedIndex(disk: disk, path: path("index"), sizes: thresholds.savedIndex)
         freeList = SavedFreeList(disk: disk, path: path("free"), leastBytes: thresholds.savedFreeListBytes)
-        checksums = ChecksumFile(disk: disk, path: path("checksums"), sizes: thresholds.checksums)
+        var checksums = ChecksumFile(disk: disk, path: path("checksums"), sizes: thresholds.checksums)
+        checksums.owner = Incarnation(in: parentDirectory(of: snapshots), on: disk).read()
+        self.checksums = checksums
     }
 
     /// A note for the operator about the index that an earlier version saved.

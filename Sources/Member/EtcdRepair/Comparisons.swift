@@ -28,8 +28,10 @@ struct Comparisons {
     var dispute = Dispute([])
     /// New checksums vouch for earlier damage too, and a copy of that would outvote the member that is right.
     private(set) var isUnverified = false
-    /// See ``Integrity/Facts/isRewritten``, as of the start.
-    private var isRewritten = false
+    /// See ``Integrity/Facts/needsTrial``, as of the start.
+    private var needsTrial = false
+    /// Whether the store is new here and has not met the other members of ours yet, if there are any.
+    private var isNewcomer = false
     private var isOutvoted = false
     /// Whether a majority, a confirmed voter or all that respond have the same whole store. Clients need not wait for the others, one of
     /// which may be frozen.
@@ -77,14 +79,14 @@ struct Comparisons {
         guard case .idle = state else { invariantFailure("comparisons start once") }
         dispute = earlier
         revision = facts.position.revision
-        isRewritten = facts.isRewritten
-        isUnverified = judges && !facts.isConfirmed && (isRewritten || revision > 1 && !facts.otherVoters.isEmpty)
+        (needsTrial, isNewcomer) = (facts.needsTrial, facts.isNewFile)
+        isUnverified = judges && !facts.isConfirmed && (needsTrial || revision > 1 && !facts.otherVoters.isEmpty)
         if dispute.refusesClients { out.note(.refusesClients(true)) }
         rest(facts, &out)
     }
 
     /// Whether the file may be anybody's, and its first comparison has not ended well yet.
-    var isOnTrial: Bool { isRewritten && (isUnverified && !hasMatched || dispute.isOpen || isOutvoted) }
+    var isOnTrial: Bool { needsTrial && (isUnverified && !hasMatched || dispute.isOpen || isOutvoted) }
 
     mutating func take(_ ticket: Ticket, _ result: Integrity.Result, _ facts: Integrity.Facts, _ out: inout Outbox) {
         guard !facts.isDamaged else { return }
@@ -133,7 +135,7 @@ struct Comparisons {
     }
 
     private mutating func rest(_ facts: Integrity.Facts, _ out: inout Outbox) {
-        state = .pausing(out.order(.pause(isRewritten && isUnverified ? facts.pause / Self.lead : facts.pause)))
+        state = .pausing(out.order(.pause(needsTrial && isUnverified ? facts.pause / Self.lead : facts.pause)))
     }
 
     /// The only voter is its own majority, unless another history counts it as a member. That happens to the first member
@@ -188,7 +190,8 @@ struct Comparisons {
         // The other side may have found a difference in older revisions.
         let accusers = poll.reports.filter { $0.value.opponents?.contains(facts.memberID) == true }.keys
         if !overruled.isSuperset(of: accusers) { wholeIsDue = .min }
-        let lesson = LineageLesson(poll, facts)
+        if facts.leader != 0, poll.reports.isEmpty { isNewcomer = false }
+        let lesson = LineageLesson(poll, facts, isNewcomer: isNewcomer)
         if verdict == .agreed, poll.isIndependent {
             if !facts.isConfirmed {
                 wholeIsDue = .min
@@ -231,7 +234,8 @@ struct Comparisons {
         wholeMayBegin = facts.now + max(facts.pause / 2, work * Self.wholeShare)
         guard comparison.generation == facts.generation, verdict != .outvoted, !isKeysAlone else { return }
         if poll.isIndependent { out.add(.confirm(revision: comparison.span.through)) }
-        if let lesson = LineageLesson(poll, facts) { out.add(lesson.action) }
+        if let lesson = LineageLesson(poll, facts, isNewcomer: isNewcomer) { out.add(lesson.action) }
+        if !poll.agreeing.isEmpty { isNewcomer = false }
     }
 
     /// A difference is only told: members of etcd 3.4 each salt a password themselves. One that is seen once may be a change under way.

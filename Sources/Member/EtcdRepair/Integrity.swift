@@ -31,8 +31,10 @@ package struct Integrity {
         /// ``OwnHistory/generation``.
         package var generation = 0
         package var isDamaged = false
-        /// ``HistoryRecord/isRewritten``, until ``Action/passTrial``.
-        package var isRewritten = false
+        /// ``HistoryRecord/needsTrial``.
+        package var needsTrial = false
+        /// Whether the store was not made by this member, as after a start in the directory of etcd.
+        package var isNewFile = false
         /// The first entry that can be sent. A member that is further behind needs a snapshot.
         package var firstIndex: UInt64 = 1
         /// The members to which a snapshot is on its way.
@@ -97,7 +99,7 @@ package struct Integrity {
         case chooseOrigin
         /// See ``HistoryRecord/confirmedRevision``.
         case confirm(revision: Int64)
-        /// See ``HistoryRecord/hasPassedTrial``.
+        /// Clear ``HistoryRecord/needsTrial``.
         case passTrial
         case sendStore(to: UInt64, repair: UInt64)
         case confirmBase(UInt64, Bool)
@@ -192,7 +194,7 @@ package struct Integrity {
     package mutating func take(_ ticket: Ticket, _ result: Result, _ facts: Facts) -> [Action] {
         if !isStopped {
             comparisons.take(ticket, result, facts, &out)
-            if facts.isRewritten, serves, !facts.isDamaged, !comparisons.isOnTrial { out.add(.passTrial) }
+            if facts.needsTrial, serves, !facts.isDamaged, !comparisons.isOnTrial { out.add(.passTrial) }
             for place in checks.indices { checks[place].take(ticket, result, facts, &out) }
         }
         donations.take(ticket, result, facts, &out)

@@ -8,17 +8,19 @@ struct LineageLesson {
     let teacher: UInt64?
     let action: Integrity.Action
 
-    init?(_ poll: HashPoll, _ facts: Integrity.Facts) {
+    init?(_ poll: HashPoll, _ facts: Integrity.Facts, isNewcomer: Bool) {
         guard let own = facts.position.lineage else { return nil }
         let peers = poll.agreeing.compactMap { member in
             poll.reports[member]?.wellFormedLineage.map { (member: member, lineage: $0) }
         }
         // A leader of etcd tells no history.
         let isLeaderSilent = poll.asked.contains(facts.leader) && poll.reports[facts.leader] == nil
-        // The leader's lineage holds where two differ, and without that the one that precedes. Any voter's fills gaps.
+        // The leader's lineage holds where two differ, and without that the one that was there first. Any voter's fills gaps.
         let source = peers.first { member, theirs in
             guard theirs.origin != nil else { return false }
-            if own.origin == nil || member == facts.leader { return own.wouldChange(byAdopting: theirs) }
+            if own.origin == nil || member == facts.leader || isLeaderSilent && isNewcomer {
+                return own.wouldChange(byAdopting: theirs)
+            }
             return isLeaderSilent && theirs.precedes(own) || own.wouldLearn(from: theirs)
         }
         if let source {

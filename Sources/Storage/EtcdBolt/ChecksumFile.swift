@@ -7,9 +7,10 @@ import EtcdDisk
 /// previous record's, so that damage ends the journal and never yields a wrong checksum. A body is one of:
 ///
 /// - 1, the number of a sector, and the checksums of the sectors from there on;
-/// - 2, and the heads of two meta pages: the checksums so far are right for the first state and for the one before it.
+/// - 2, and the heads of two meta pages: the checksums so far are right for the first state and for the one before it;
+/// - 3, and the ``owner``.
 ///
-/// Numbers are little-endian; that of a sector has 8 bytes, the others 4.
+/// Numbers are little-endian; that of a sector and the owner have 8 bytes, the others 4.
 package struct ChecksumFile: Sendable {
     package struct Sizes: Sendable {
         /// The file is rewritten when it is this much longer than twice its checksums, so that small ones rarely are.
@@ -24,6 +25,7 @@ package struct ChecksumFile: Sendable {
     struct Contents {
         var table = ChecksumTable()
         var states: [Meta] = []
+        var owner: UInt64?
         var end = 0
         var chain = ChecksumFile.seed
         /// Whether something other than zeros follows.
@@ -39,7 +41,7 @@ package struct ChecksumFile: Sendable {
         }
     }
 
-    enum Kind: UInt32 { case checksums = 1, states }
+    enum Kind: UInt32 { case checksums = 1, states, owner }
 
     /// What the first record's CRC continues. Another format would have another.
     static let seed: UInt32 = 0x7375_6d31
@@ -51,6 +53,8 @@ package struct ChecksumFile: Sendable {
     let sizes: Sizes
     /// The name under which a rewritten file is made.
     var unfinished: String { path + ".tmp" }
+    /// Whose database it is. Checksums that name another owner came along with another's file, and vouch for nothing.
+    package var owner: UInt64?
     /// Called before checksums are made from a database as it was found.
     package var beforeRenewal: (@Sendable (ChecksumOrigin) throws(DiskError) -> Void)?
 
@@ -128,6 +132,7 @@ package struct ChecksumFile: Sendable {
             contents.states = [4, 4 + Meta.storedSize].compactMap {
                 Meta(page: UnsafeRawBufferPointer(rebasing: body[$0...]))
             }
+        case .owner: contents.owner = start.loadU64(4)
         case nil: return false
         }
         return true
@@ -146,6 +151,8 @@ struct ChecksumJournal {
     private var length: Int
     private var chain: UInt32
     private var gathered: [UInt8] = []
+    /// The last one that was written.
+    private var owner: UInt64?
 
     init(_ file: any DiskFile, piece: Int, end: Int = 0, chain: UInt32 = ChecksumFile.seed) {
         (self.file, self.piece, self.end, self.length, self.chain) = (file, piece, end, end, chain)
@@ -153,8 +160,11 @@ struct ChecksumJournal {
 
     /// Writes the checksums of `runs` of sectors, and then the states that they are right for. The caller syncs the end.
     mutating func append(
-        _ runs: [Range<Int>], of table: ChecksumTable, state: Meta, before: Meta
+        _ runs: [Range<Int>], of table: ChecksumTable, state: Meta, before: Meta, owner: UInt64? = nil
     ) throws(DiskError) {
+        if let owner, exchange(&self.owner, with: owner) != owner {
+            add(.owner, withUnsafeBytes(of: owner.littleEndian) { [UInt8]($0) })
+        }
         for run in runs {
             for first in stride(from: run.lowerBound, to: run.upperBound, by: piece / 4) {
                 if gathered.count >= piece {

@@ -7,7 +7,7 @@ package enum ChecksumOrigin: Sendable {
     case stored
     /// There was no file.
     case missing
-    /// The file is for another state: a program that keeps no checksums has written or replaced the database.
+    /// The file is for another state or owner: a program that keeps no checksums has written or replaced the database.
     case outdated
     /// The file fails its own checksums before it reaches this state.
     case corrupt
@@ -48,7 +48,10 @@ final class DatabaseChecksums {
         // A defragmentation's copy gets its checksums from verified pages.
         self.place.beforeRenewal = nil
         states = (meta, meta)
-        if let contents, try contents.belong(to: database, meta) {
+        if let contents, [nil, place.owner ?? contents.owner].contains(contents.owner),
+            try contents.belong(to: database, meta)
+        {
+            self.place.owner = place.owner ?? contents.owner
             (origin, table) = (.stored, contents.table)
         } else {
             (origin, table) = (contents.map { $0.isBroken ? .corrupt : .outdated } ?? .missing, ChecksumTable())
@@ -78,6 +81,8 @@ final class DatabaseChecksums {
 
     var hasFile: Bool { journal != nil }
 
+    func setOwner(_ owner: UInt64) { place.owner = owner }
+
     var hasLostFile: Bool { (try? journal?.file.isNamed(place.path, on: place.disk)) == false }
 
     /// Notes pages on their way into the database.
@@ -102,7 +107,7 @@ final class DatabaseChecksums {
                 // Each commit does a part, since writes wait for a long one. The parts outrun the database's growth.
                 if try continueRewrite(by: changed.reduce(place.sizes.piece / 4) { $0 + $1.count }) { return }
             }
-            try journal?.append(changed, of: table, state: state, before: before)
+            try journal?.append(changed, of: table, state: state, before: before, owner: place.owner)
             if synchronizes { try journal?.file.synchronize() }
         }
     }
@@ -131,7 +136,8 @@ final class DatabaseChecksums {
         let done = successor?.sectors ?? 0
         let added = done..<min(done + sectors, table.count)
         try successor?.journal.append(
-            changed.filter { $0.lowerBound < done } + [added], of: table, state: states.newest, before: states.before)
+            changed.filter { $0.lowerBound < done } + [added], of: table, state: states.newest, before: states.before,
+            owner: place.owner)
         try successor?.journal.file.synchronize()
         successor?.sectors = added.upperBound
         guard added.upperBound == table.count else { return false }
@@ -187,6 +193,12 @@ final class DatabaseChecksums {
 extension Database {
     /// Nil if the database was opened without a ``ChecksumFile``.
     package var checksumOrigin: ChecksumOrigin? { file.checksums?.origin }
+
+    /// ``ChecksumFile/owner``, or the one that the stored checksums name.
+    package var checksumOwner: UInt64? { file.checksums?.place.owner }
+
+    /// The checksums name `owner` from the next commit on. For the writer.
+    package func setChecksumOwner(_ owner: UInt64) { file.checksums?.setOwner(owner) }
 
     /// False while the checksums are in memory alone. For the writer.
     package var storesChecksums: Bool { file.checksums?.hasFile ?? true }

@@ -42,12 +42,12 @@ private struct Scene {
 
     init(
         _ peers: Peer..., lineage: Lineage = Lineage(".a"), leader: UInt64 = 2, opponents: Set<UInt64> = [],
-        beyondKeys: Bool = false, period: Int64 = 0, isRewritten: Bool = false
+        beyondKeys: Bool = false, period: Int64 = 0, needsTrial: Bool = false, isNewFile: Bool = false
     ) {
         self.peers = peers
         facts.leader = leader
-        (facts.isRewritten, facts.position.isConfirmed) = (isRewritten, !isRewritten)
-        facts.position.lineage = lineage
+        (facts.needsTrial, facts.position.isConfirmed) = (needsTrial, !needsTrial)
+        (facts.position.lineage, facts.isNewFile) = (lineage, isNewFile)
         facts.otherVoters = peers.indices.map { UInt64($0 + 2) }
         facts.otherMembers = facts.otherVoters
         integrity = Integrity(
@@ -151,7 +151,7 @@ private struct Scene {
                 facts.position.lineage?.choose(origin: 99)
                 line = "choose origin"
             case .confirm: if exchange(&facts.position.isConfirmed, with: true) != true { line = "confirm" }
-            case .passTrial: facts.isRewritten = false
+            case .passTrial: facts.needsTrial = false
             case .sendStore(let member, _): line = "send store to \(member)"
             case .confirmBase(_, let isConfirmed): line = "base \(isConfirmed)"
             case .raiseAlarm(let member): line = "alarm for \(member)"
@@ -159,7 +159,7 @@ private struct Scene {
             }
             if let line { lines.append("\(facts.now / 1_000): \(line)") }
         }
-        if integrity.beginsToServe(isOnlyVoter: false), facts.isRewritten {
+        if integrity.beginsToServe(isOnlyVoter: false), facts.needsTrial {
             lines.append("\(facts.now / 1_000): begin to serve")
         }
     }
@@ -174,19 +174,19 @@ private struct Scene {
 
     @Test func aFileThatMayBeAnybodysIsComparedBeforeItIsServed() {
         func transcript(_ second: Scene.Peer, _ third: Scene.Peer, leader: UInt64 = 2) -> [String] {
-            var scene = Scene(second, third, leader: leader, isRewritten: true)
+            var scene = Scene(second, third, leader: leader, needsTrial: true)
             return scene.pass(seconds: 60)
         }
         #expect(transcript(.ours(hash: 7), .ours(hash: 7)) == ["1: confirm", "1: begin to serve"])
         #expect(transcript(.ours(hash: 8), .ours(hash: 8)) == ["1: stop"])
         #expect(transcript(.ours(hash: 8), .down) == ["1: dispute [2]", "5: refuse clients"])
         #expect(transcript(.frozen, .ours(hash: 7)).first == "1: begin to serve")
-        var five = Scene(.ours(hash: 7, isConfirmed: false), .frozen, .frozen, .frozen, isRewritten: true)
+        var five = Scene(.ours(hash: 7, isConfirmed: false), .frozen, .frozen, .frozen, needsTrial: true)
         five.facts.fileSize = 2 << 30
-        #expect(five.pass(seconds: 5) == [] && five.facts.isRewritten)
-        #expect(five.pass(seconds: 5) == ["7: begin to serve"] && !five.facts.isRewritten)
-        var disputed = Scene(.ours(hash: 8), .frozen, .frozen, .frozen, isRewritten: true)
-        #expect(!disputed.pass(seconds: 600).contains { $0.hasSuffix("serve") } && disputed.facts.isRewritten)
+        #expect(five.pass(seconds: 5) == [] && five.facts.needsTrial)
+        #expect(five.pass(seconds: 5) == ["7: begin to serve"] && !five.facts.needsTrial)
+        var disputed = Scene(.ours(hash: 8), .frozen, .frozen, .frozen, needsTrial: true)
+        #expect(!disputed.pass(seconds: 600).contains { $0.hasSuffix("serve") } && disputed.facts.needsTrial)
         #expect(transcript(.etcd(hash: 7), .etcd(hash: 7)) == ["1: begin to serve"])
         #expect(transcript(.down, .down, leader: 0) == [])
     }
@@ -371,7 +371,6 @@ private struct Scene {
 
     @Test(arguments: [
         (Lineage(".a"), Lineage(".a", chosen: 7)), (Lineage(".a", chosen: 8), Lineage(".a", chosen: 7)),
-        (Lineage(".a").forced(at: 2), Lineage(".a")), (Lineage(".a").forced(at: 2), Lineage(".a").forced(at: 1)),
     ])
     func underEtcdEqualStoresSettleOnOneLineage(yielding: Lineage, holding: Lineage) {
         for (own, theirs) in [(yielding, holding), (holding, yielding)] {
@@ -379,6 +378,16 @@ private struct Scene {
             #expect(scene.pass(seconds: 60).count == (own == holding ? 0 : 1))
             #expect(scene.facts.position.lineage == holding)
         }
+    }
+
+    @Test(arguments: [(Lineage(".a").forced(at: 2), Lineage(".a")), (Lineage(".a"), Lineage(".a").forced(at: 2))])
+    func underEtcdTheNewcomerTakesTheForcingOfThoseThatWereThere(first: Lineage, second: Lineage) {
+        var newcomer = Scene(.etcd(hash: 7), .ours(hash: 7, first), lineage: second, isNewFile: true)
+        #expect(newcomer.pass(seconds: 60).count == 1 && newcomer.facts.position.lineage == first)
+        var resident = Scene(.etcd(hash: 7), .etcd(hash: 7), lineage: first, isNewFile: true)
+        #expect(resident.pass(seconds: 60) == [])
+        resident.peers[1] = .ours(hash: 7, second)
+        #expect(resident.pass(seconds: 60) == [])
     }
 
     @Test func aLeaderChoosesAnOriginWithoutAMajorityOfOurs() {

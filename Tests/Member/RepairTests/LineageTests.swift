@@ -301,15 +301,15 @@ extension Lineage {
         #expect(OwnHistory(record, records: 0, at: 2).demand(on: message) == .puts(since: 0), "as from etcd")
     }
 
-    @Test func aTrialHoldsOnlyUntilTheFileIsInDoubtAgain() throws {
+    @Test func aTrialIsOwedAcrossStartsUntilTheStoreIsConfirmed() throws {
         let disk = MemoryDisk()
         try disk.createDirectory("member")
         let file = HistoryFile(beside: "member/snap", on: disk)
         var record = HistoryRecord(Lineage(".a"))
-        (record.isRewritten, record.hasPassedTrial) = (true, true)
+        record.needsTrial = true
         try file.write(record)
         #expect(file.read() == record)
-        record.confirmedRevision = nil
-        #expect(record.isRewritten && !record.hasPassedTrial)
+        record.confirmedRevision = 2
+        #expect(!record.needsTrial)
     }
 }

@@ -129,7 +129,7 @@ final class Ledger {
         {
             world.recorder.note(.originChosenByFollower, number)
         }
-        if last.record.isRewritten, !last.record.hasPassedTrial, history.record.hasPassedTrial {
+        if last.record.needsTrial, !history.record.needsTrial, !history.record.isConfirmed {
             world.recorder.note(.trialPassed, number)
         }
         if now.lastUnseen < before.lastUnseen { world.recorder.note(.gapFilled, number) }

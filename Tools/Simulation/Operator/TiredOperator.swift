@@ -11,7 +11,7 @@ final class TiredOperator {
         case wipe
         /// From a backup of any member and any age.
         case restore
-        /// Any member's `db` of any age, or that of another cluster.
+        /// Any member's `db` of any age, perhaps with its checksums, or that of another cluster.
         case copyDatabase
         /// An older copy of the member's own directory.
         case rollBack
@@ -119,7 +119,18 @@ final class TiredOperator {
             }
         case .copyDatabase:
             let foreign = random.one(in: 3) ? try? ofAnotherCluster(database) : nil
-            restart(machine) { try disk.plant(foreign ?? database, at: paths.database, modifiedAt: nil) }
+            let checksums = foreign == nil && random.one(in: 2) ? source.files[DirectoryImage.checksums] : nil
+            restart(machine) {
+                try disk.plant(foreign ?? database, at: paths.database, modifiedAt: nil)
+                // Those of the same directory would make it an older copy of the member's own file.
+                let incarnation = "\(paths.member)/incarnation"
+                guard let checksums, let own = machine.contents(of: incarnation),
+                    let theirs = source.files[incarnation],
+                    own != theirs
+                else { return }
+                counts["copyChecksums", default: 0] += 1
+                try disk.plant(checksums, at: paths.checksums, modifiedAt: nil)
+            }
         case .rollBack, .copyDirectory:
             let fitting = copies.filter { ($0.machine == machine.number) == (action == .rollBack) }
             guard !fitting.isEmpty else { return }

@@ -22,17 +22,15 @@ package struct HistoryRecord: Equatable, Sendable {
     /// The last revision at which a majority had the same store. Nil for a store that has come from another member or through another
     /// program, until enough others have confirmed it: a copy is no second opinion on its original.
     package var confirmedRevision: Int64? {
-        didSet {
-            hasPassedTrial = false
-            if confirmedRevision != nil { (isExchanged, isRewritten) = (false, false) }
-        }
+        didSet { if confirmedRevision != nil { (isExchanged, isRewritten, needsTrial) = (false, false, false) } }
     }
     /// Whether another file has taken the place of `db` since the last confirmation. It may be anybody's, whatever the lineage says.
     package var isExchanged = false
     /// The same, also if the file looks like this member's: another program has written it, or it is from an earlier life.
     package var isRewritten = false
-    /// Whether such a file has had its first comparison. Beside members of etcd it may never be confirmed.
-    package var hasPassedTrial = false
+    /// Whether `db` must be compared before it is served, since nothing shows that it is the file that the member left. Once is enough:
+    /// beside members of etcd it may never be confirmed.
+    package var needsTrial = false
     /// Whether the store need not be what the log makes: it was disputed, put in the place of another, or made a new cluster.
     package var isChosen = false
     /// Whether the member had no intact and current file, so that its log is all that tells of its past. Its next start takes note of that.
@@ -53,7 +51,7 @@ package struct HistoryRecord: Equatable, Sendable {
 ///
 /// It is a protobuf message with the lineage in field 1, the opponents in 2, the confirmed revision in 3, whether `db` was
 /// exchanged in 4, chosen in 5 and rewritten in 6, the fingerprint in 7, whether the opponents differ beyond keys in 8, whether
-/// the past is unrecorded in 9, whether the trial is passed in 10, and then its CRC-32C in four bytes, little-endian.
+/// the past is unrecorded in 9, whether it needs a trial in 10, and then its CRC-32C in four bytes, little-endian.
 package struct HistoryFile: Sendable {
     private let disk: any Disk
     private let member: String
@@ -114,7 +112,7 @@ package struct HistoryFile: Sendable {
             var confirmed: Int64?
             var left: UInt64?
             var (isExchanged, isChosen, isRewritten) = (false, false, false)
-            var (differsBeyondKeys, isUnrecorded, hasPassedTrial) = (false, false, false)
+            var (differsBeyondKeys, isUnrecorded, needsTrial) = (false, false, false)
             var reader = WireReader(body)
             while let tag = try reader.next() {
                 switch tag.field {
@@ -127,7 +125,7 @@ package struct HistoryFile: Sendable {
                 case 7: left = try reader.varint(tag)
                 case 8: differsBeyondKeys = try reader.bool(tag)
                 case 9: isUnrecorded = try reader.bool(tag)
-                case 10: hasPassedTrial = try reader.bool(tag)
+                case 10: needsTrial = try reader.bool(tag)
                 default: try reader.skip(tag)
                 }
             }
@@ -140,7 +138,7 @@ package struct HistoryFile: Sendable {
             record?.opponents = Set(opponents)
             record?.isExchanged = isExchanged
             record?.confirmedRevision = confirmed
-            record?.hasPassedTrial = hasPassedTrial
+            record?.needsTrial = needsTrial
             return record
         }
     }
@@ -161,7 +159,7 @@ package struct HistoryFile: Sendable {
         if let left = record.leftStore { writer.alwaysVarint(7, left) }
         writer.bool(8, record.differsBeyondKeys && !record.opponents.isEmpty)
         writer.bool(9, record.isUnrecorded)
-        writer.bool(10, record.hasPassedTrial)
+        writer.bool(10, record.needsTrial)
         return sealed(writer.bytes)
     }
 
@@ -190,6 +188,8 @@ package struct HistoryFile: Sendable {
     /// The database is about to get new checksums, after which nothing would show that it may be another file.
     func withdrawConfirmation(_ origin: ChecksumOrigin) throws(DiskError) {
         var record = stored
+        // A repair leaves no checksums either, and the directories of etcd have none.
+        if origin == .outdated || record.isConfirmed && !record.isUnrecorded { record.needsTrial = true }
         record.confirmedRevision = nil
         if origin == .outdated { (record.isExchanged, record.isRewritten) = (true, false) }
         do throws(DiskError) {
@@ -255,7 +255,7 @@ package struct HistoryFile: Sendable {
             record.confirmedRevision = 0
             try? write(record)
         } else if isOwnFile == false {
-            (record.confirmedRevision, record.isExchanged) = (nil, true)
+            (record.confirmedRevision, record.isExchanged, record.needsTrial) = (nil, true, true)
             try? write(record)
         } else if isNewFile {
             let wasExchanged = record.isExchanged
@@ -307,6 +307,8 @@ package struct HistoryFile: Sendable {
         // A leader's snapshot may have come since the record was written.
         if case let index = log.snapshot.metadata.index, record.lineage.through < index {
             record.confirmedRevision = nil
+            // Its installation removes the checksums.
+            record.needsTrial = record.needsTrial && record.isExchanged
             if let sent = Self.read(incoming)?.lineage, sent.through == index { record.lineage = sent }
         }
         record.lineage = record.lineage.at(log.snapshot.metadata.index)

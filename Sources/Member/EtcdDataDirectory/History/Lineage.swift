@@ -163,13 +163,11 @@ package struct Lineage: Codable, Equatable, Sendable {
         return adopted.lastUnseen < lastUnseen || adopted.at(end).terms != at(end).terms
     }
 
-    /// An order in which equal stores settle on one origin and forcing without a leader. What the others may already share comes first:
-    /// the earlier forcing, and an origin that was chosen.
+    /// An order in which equal stores settle on one origin without a leader. One that was chosen may be shared already, and comes first.
+    /// A forcing is not given up for that, since a backup may rest on it.
     package func precedes(_ other: Lineage) -> Bool {
-        func rank(_ one: Lineage) -> [UInt64] {
-            (one.forcing.map { [1, $0.index, $0.id] } ?? [0]) + [one.isOriginChosen ? 0 : 1, one.origin ?? .max]
-        }
-        return rank(self).lexicographicallyPrecedes(rank(other))
+        func rank(_ one: Lineage) -> (Int, UInt64) { (one.isOriginChosen ? 0 : 1, one.origin ?? .max) }
+        return forcing == other.forcing && rank(self) < rank(other)
     }
 
     /// Whether the store has never had a key. The entries of term 1 only add the first members.

@@ -117,7 +117,8 @@ extension MemberCore {
         facts.compactedRevision = applier.store.compactedRevision
         facts.generation = history.generation
         facts.isDamaged = isDamaged
-        facts.isRewritten = history.record.isRewritten && !history.record.hasPassedTrial
+        facts.needsTrial = history.record.needsTrial
+        facts.isNewFile = applier.backend.database.hasNewChecksums
         facts.firstIndex = firstAvailableIndex
         facts.receivers = Set(transfers.underWay.keys)
         facts.fileSize = applier.backend.fileSize

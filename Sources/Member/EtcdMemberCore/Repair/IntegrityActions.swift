@@ -21,7 +21,7 @@ extension MemberLoop {
             case .confirm(let revision):
                 // Later revisions are saved with the next snapshot.
                 if exchange(&core.history.record.confirmedRevision, with: revision) != nil { continue }
-            case .passTrial: core.history.record.hasPassedTrial = true
+            case .passTrial: core.history.record.needsTrial = false
             case .readDecision: pending.backendWork.append(.readDecision)
             case .sendStore(let member, let repair): core.donateStore(to: member, repair: repair)
             case .confirmBase(let id, let isConfirmed):
