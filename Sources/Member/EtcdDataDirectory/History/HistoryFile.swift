@@ -43,6 +43,14 @@ package struct HistoryRecord: Equatable, Sendable {
 
     package var isConfirmed: Bool { confirmedRevision != nil }
 
+    /// `db` is about to get new checksums.
+    fileprivate mutating func withdrawConfirmation(isExchanged: Bool) {
+        // A repair leaves no checksums either, and the directories of etcd have none.
+        if isExchanged || isConfirmed && !isUnrecorded { needsTrial = true }
+        confirmedRevision = nil
+        if isExchanged { (self.isExchanged, isRewritten) = (true, false) }
+    }
+
     /// Whether a member that has applied the whole log might still lack this store or its lineage.
     package var isBeyondLog: Bool { isChosen || lineage.forcing != nil }
 }
@@ -58,6 +66,8 @@ package struct HistoryFile: Sendable {
     private let file: SmallFile
     /// Its name when the confirmation was withdrawn on a full disk, which has room for a new name and not for a new file.
     private let unconfirmed: SmallFile
+    /// The same, if another file had taken the place of `db`.
+    private let exchanged: SmallFile
     /// The lineage of the last snapshot that did not come from applying the log, for the start after it.
     private let incoming: SmallFile
 
@@ -67,6 +77,7 @@ package struct HistoryFile: Sendable {
         member = parentDirectory(of: snapshots)
         file = SmallFile("history", in: member, on: disk)
         unconfirmed = SmallFile("history.unconfirmed", in: member, on: disk)
+        exchanged = SmallFile("history.exchanged", in: member, on: disk)
         incoming = SmallFile("history.incoming", in: member, on: disk)
     }
 
@@ -97,8 +108,9 @@ package struct HistoryFile: Sendable {
     /// Nil if there is no file, or it is not intact.
     package func read() -> HistoryRecord? {
         guard !file.exists else { return Self.read(file) }
-        var record = Self.read(unconfirmed)
-        record?.confirmedRevision = nil
+        let isExchanged = exchanged.exists
+        var record = Self.read(isExchanged ? exchanged : unconfirmed)
+        record?.withdrawConfirmation(isExchanged: isExchanged)
         return record
     }
 
@@ -146,6 +158,7 @@ package struct HistoryFile: Sendable {
     package func write(_ record: HistoryRecord) throws(DiskError) {
         try file.write(Self.encoded(record))
         try unconfirmed.remove()
+        try exchanged.remove()
     }
 
     private static func encoded(_ record: HistoryRecord) -> [UInt8] {
@@ -188,17 +201,17 @@ package struct HistoryFile: Sendable {
     /// The database is about to get new checksums, after which nothing would show that it may be another file.
     func withdrawConfirmation(_ origin: ChecksumOrigin) throws(DiskError) {
         var record = stored
-        // A repair leaves no checksums either, and the directories of etcd have none.
-        if origin == .outdated || record.isConfirmed && !record.isUnrecorded { record.needsTrial = true }
-        record.confirmedRevision = nil
-        if origin == .outdated { (record.isExchanged, record.isRewritten) = (true, false) }
+        record.withdrawConfirmation(isExchanged: origin == .outdated)
         do throws(DiskError) {
             try write(record)
         } catch {
             // A member with a full disk must start, to get its space back.
             guard error.isOutOfSpace else { throw error }
-            guard file.exists else { return }
-            try disk.rename(file.path, to: unconfirmed.path)
+            let target = origin == .outdated || exchanged.exists ? exchanged : unconfirmed
+            guard let source = [file, exchanged, unconfirmed].first(where: \.exists), source.path != target.path else {
+                return
+            }
+            try disk.rename(source.path, to: target.path)
             try disk.synchronizeDirectory(member)
         }
     }
