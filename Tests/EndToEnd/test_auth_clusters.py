@@ -5,15 +5,18 @@ import contextlib
 import os
 import random
 import signal
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import settings
 from harness.api import Client, Failure, api
 from harness.auth import READ, READWRITE, User, UserCalls, log_in, permission, set_up
 from harness.cluster import GO, OURS, Cluster, ClusterMember
 from harness.waiting import halt, wait_until
 from test_data_directories import GENUINE, OURS as OUR_BINARY, Journey
+from test_versions import wait_version
 
 SEED = int(os.environ.get("ETCD_MIXED_SEED", "20261121"))
 
@@ -410,6 +413,29 @@ def test_random_changes_of_users_and_roles(cluster_with, kinds):
         wait_until(lambda: named() == older, f"{member} to name {older}")
     for client in roots + bobs:
         client.close()
+
+
+@pytest.mark.ours_only
+def test_no_empty_password_counts_at_a_member_that_went_back_without_a_downgrade(cluster_with):
+    """etcd 3.4 does not see that the version is 3.7 until the first snapshot, and reads an entry with only a hash as an empty password."""
+    cluster = cluster_with(OURS, OURS, OURS, **{"bcrypt-cost": 4})
+    ours, old = cluster.leader(), cluster.followers()[0]
+    wait_version(cluster, "3.7.0")
+    calls = UserCalls(ours)
+    set_up(calls, ("ann", []), ("bob", []))
+    old.stop()
+    calls("root", "Auth.UserChangePassword", name="ann", password="while-it-is-away")
+    old.kind = GO
+    old.start()
+    calls("root", "Auth.UserChangePassword", name="bob", password="while-it-runs")
+    calls.close()
+    wait_until(lambda: not isinstance(log_in(old.endpoint, "bob", "while-it-runs"), Failure), "the last password to count")
+    for name in ("ann", "bob"):
+        assert log_in(old.endpoint, name, "").code == "INVALID_ARGUMENT"
+    doctor = subprocess.run(
+        [settings.ETCDCTL_UNDER_TEST, f"--endpoints={ours.endpoint}", "--user=root:root", "doctor"],
+        capture_output=True, text=True, check=False)
+    assert doctor.returncode == 2 and "which is older than the cluster version 3.7" in doctor.stdout, doctor.stdout
 
 
 @pytest.mark.ours_only

@@ -264,8 +264,18 @@ extension Examination {
         for (member, version) in versions where ["3.5.0", "3.5.1", "3.5.2"].contains(version) {
             add(.warning, member, "\(member.label) runs \(version), which can lose writes in a crash. Upgrade it.")
         }
+        // Some releases of etcd still show the higher version after a downgrade.
+        let metrics = view.members.compactMap(\.metrics)
+        let certain = metrics.filter(\.isSwiftEtcd).compactMap(\.clusterVersion).max()
+        for (member, version) in versions {
+            guard let certain, let release = PatchRelease(version), release.series < certain else { continue }
+            add(
+                .critical, member,
+                "\(member.label) runs \(version), which is older than the cluster version \(certain.series) and misreads "
+                    + "what the others write. Stop it, and replace it with an empty member.")
+        }
         let groups = Dictionary(grouping: versions, by: \.value).sorted { $0.key < $1.key }
-        let agreed = view.members.compactMap { $0.metrics?.clusterVersion }.max()
+        let agreed = certain ?? metrics.compactMap(\.clusterVersion).max()
         let joining = agreed.map { " The cluster version is \($0.series), so no etcd older than that can join." } ?? ""
         let list = groups.map { "\($0.key) (\(Self.names($0.value.map(\.member))))" }.joined(separator: ", ")
         let running =

@@ -12,12 +12,10 @@ enum PasswordForm: Equatable {
 
     /// - Parameters:
     ///   - cluster: the cluster's version.
-    ///   - others: the releases of the other members, nil for one that has not connected yet.
+    ///   - others: the releases of the other members, nil for one that is not connected. A higher version of the cluster
+    ///     does not keep 3.4 out, which learns it only from a snapshot or a v2 request.
     init(cluster: ClusterVersion?, others: [PatchRelease?]) {
-        let first = ClusterVersion(3, 5)
-        if let cluster, cluster >= first {
-            self = .hash
-        } else if others.contains(where: { $0.map { $0.series < first } ?? false }) {
+        if others.contains(where: { $0.map { $0.series < ClusterVersion(3, 5) } ?? false }) {
             self = .hashAndPassword
         } else if cluster == ClusterVersion(3, 4) {
             // A member ran 3.4 when all were last reachable, or the cluster is being downgraded to 3.4.

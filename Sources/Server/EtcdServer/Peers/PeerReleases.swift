@@ -21,7 +21,10 @@ final class PeerReleases: @unchecked Sendable {
     }
 
     /// The release of each other member; nil for one that has not connected yet. Any thread.
-    var all: [PatchRelease?] { peers.statuses.values.map { $0.serverVersion.flatMap { PatchRelease($0) } } }
+    private var all: [PatchRelease?] { peers.statuses.values.map(\.release) }
+
+    /// The release of each other member; nil for one without a stream, which may come back as any. Any thread.
+    var connected: [PatchRelease?] { peers.statuses.values.map { $0.streamsOut > 0 ? $0.release : nil } }
 
     /// Whether another member applies requests by older rules, or may do so. Requests that it would wrongly allow must
     /// then be refused before they get into the log. Any thread.
@@ -33,7 +36,7 @@ final class PeerReleases: @unchecked Sendable {
         guard now >= nextLook else { return }
         nextLook = now + Self.interval
         for (id, peer) in peers.statuses {
-            guard let release = peer.serverVersion.flatMap({ PatchRelease($0) }), let needed = release.neededPatch,
+            guard let release = peer.release, let needed = release.neededPatch,
                 named[id] != release, let member = core.applier.cluster.members[id], !member.name.isEmpty
             else { continue }
             named[id] = release
@@ -45,4 +48,8 @@ final class PeerReleases: @unchecked Sendable {
                 ])
         }
     }
+}
+
+extension PeerStatus {
+    fileprivate var release: PatchRelease? { serverVersion.flatMap { PatchRelease($0) } }
 }

@@ -156,7 +156,7 @@ final class AuthService: Sendable {
         }
     }
 
-    private var passwordForm: PasswordForm { PasswordForm(cluster: status.clusterVersion, others: releases.all) }
+    private var passwordForm: PasswordForm { PasswordForm(cluster: status.clusterVersion, others: releases.connected) }
 
     /// The password field of an entry that has the hash of `password`.
     private func passwordInLog(_ password: String) -> String {
