@@ -8,7 +8,8 @@ import Testing
     @Test(
         arguments: [
             // No member of 3.4 can be there.
-            ("3.7", [], .hash), ("3.5", ["3.5.30", "3.7.1"], .hash), (nil, [], .hash), ("3.0", ["3.7.1", "3.5.30"], .hash),
+            ("3.7", [], .hash), ("3.5", ["3.5.30", "3.7.1"], .hash), (nil, [], .hash),
+            ("3.0", ["3.7.1", "3.5.30"], .hash),
             // One is.
             ("3.4", ["3.4.23", "3.7.1"], .hashAndPassword), ("3.0", ["3.4.45", nil], .hashAndPassword),
             (nil, ["3.4.23"], .hashAndPassword), ("3.7", ["3.4.23", "3.7.1"], .hashAndPassword),
