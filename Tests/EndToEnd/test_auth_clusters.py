@@ -16,6 +16,7 @@ from harness.auth import READ, READWRITE, User, UserCalls, log_in, permission, s
 from harness.cluster import GO, OURS, Cluster, ClusterMember
 from harness.waiting import halt, wait_until
 from test_data_directories import GENUINE, OURS as OUR_BINARY, Journey
+from test_membership import wait_connected
 from test_versions import wait_version
 
 SEED = int(os.environ.get("ETCD_MIXED_SEED", "20261121"))
@@ -413,6 +414,27 @@ def test_random_changes_of_users_and_roles(cluster_with, kinds):
         wait_until(lambda: named() == older, f"{member} to name {older}")
     for client in roots + bobs:
         client.close()
+
+
+@pytest.mark.ours_only
+@pytest.mark.parametrize("old", [GO, "3.5"])
+def test_passwords_count_at_a_member_that_joins_a_held_cluster(cluster_with, old):
+    """It reads them from the log, which only ours have written."""
+    cluster = cluster_with(OURS, OURS, OURS, **{"bcrypt-cost": 4, "max-cluster-version": old})
+    wait_version(cluster, f"{old}.0")
+    wait_connected(cluster)
+    calls = UserCalls(cluster.leader())
+    calls(None, "Auth.UserAdd", name="root", password="root")
+    calls(None, "Auth.UserGrantRole", user="root", role="root")
+    calls(None, "Auth.UserAdd", name="ann", password="first")
+    calls(None, "Auth.UserChangePassword", name="ann", password="second")
+    calls.close()
+    del cluster.options["max-cluster-version"]
+    joiner = cluster.add(old)
+    joiner.ask("Auth.AuthEnable")
+    for name, password in (("root", "root"), ("ann", "second")):
+        user(joiner, name, password).close()
+        assert log_in(joiner.endpoint, name, "").code == "INVALID_ARGUMENT"
 
 
 @pytest.mark.ours_only

@@ -19,8 +19,8 @@ import Testing
             ("3.4", ["3.7.1", nil], .hashAndPassword),
             // A new cluster whose last member has not come; it may be anything.
             ("3.0", ["3.7.1", nil], .hashAndFiller), (nil, [nil], .hashAndFiller),
-            // A cluster that is being taken back to 3.4.
-            ("3.4", ["3.7.1", "3.7.1"], .hashAndFiller), ("3.4", [], .hashAndFiller),
+            // A cluster that is held at 3.4, or being taken back to it.
+            ("3.4", ["3.7.1", "3.7.1"], .hashAndPassword), ("3.4", [], .hashAndPassword),
         ] as [(String?, [String?], PasswordForm)])
     func forms(_ cluster: String?, _ others: [String?], _ form: PasswordForm) {
         let version = cluster.flatMap { ClusterVersion($0, isLenient: true) }

@@ -4,7 +4,7 @@ import EtcdMembership
 /// and hash the password in the entry, or an empty one when there is none.
 enum PasswordForm: Equatable {
     case hash
-    /// In a cluster with members of 3.4 the password goes into the log, as it does when those propose it.
+    /// In a cluster that may have members of 3.4 the password goes into the log, as when those propose it.
     case hashAndPassword
     /// While it is not known whether there are such members, random text takes the password's place. Then no password
     /// gets into the log, and no client can log in with that text at a member that turns out to be of 3.4.
@@ -15,11 +15,10 @@ enum PasswordForm: Equatable {
     ///   - others: the releases of the other members, nil for one that is not connected. A higher version of the cluster
     ///     does not keep 3.4 out, which learns it only from a snapshot or a v2 request.
     init(cluster: ClusterVersion?, others: [PatchRelease?]) {
-        if others.contains(where: { $0.map { $0.series < ClusterVersion(3, 5) } ?? false }) {
+        let oldest = ClusterVersion(3, 4)
+        // At that version a member of 3.4 may join or come back at any time, and read the entry.
+        if cluster == oldest || others.contains(where: { $0?.series == oldest }) {
             self = .hashAndPassword
-        } else if cluster == ClusterVersion(3, 4) {
-            // A member ran 3.4 when all were last reachable, or the cluster is being downgraded to 3.4.
-            self = others.contains(nil) ? .hashAndPassword : .hashAndFiller
         } else {
             self = others.contains(nil) ? .hashAndFiller : .hash
         }
