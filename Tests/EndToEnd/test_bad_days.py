@@ -19,7 +19,7 @@ SKIPPED = 77
 SEEDS = {
     "slow quorum": 45, "stalls": 383, "pauses": 14, "far apart": 58, "locks": 77, "lists": 82, "large puts": 32,
     "closed port": 67, "dead leader": 69}
-IN_SOAK = ("pauses", "locks", "lists", "dead leader")
+IN_SOAK = ("pauses", "locks", "lists", "dead leader", "large puts", "closed port")
 
 
 @pytest.mark.ours_only
