@@ -185,7 +185,7 @@ let memberTargets = group(
         library(
             "EtcdApplier",
             [
-                "EtcdUsage",
+                "EtcdGoText", "EtcdUsage",
                 "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC",
                 "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", protobuf,
             ]),

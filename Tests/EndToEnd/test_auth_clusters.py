@@ -1,5 +1,6 @@
 """Auth with several members: three of ours, ours mixed with genuine etcd 3.4 and 3.5, and data directories that travel."""
 
+import base64
 import json
 import contextlib
 import os
@@ -435,6 +436,37 @@ def test_passwords_count_at_a_member_that_joins_a_held_cluster(cluster_with, old
     for name, password in (("root", "root"), ("ann", "second")):
         user(joiner, name, password).close()
         assert log_in(joiner.endpoint, name, "").code == "INVALID_ARGUMENT"
+
+
+@pytest.mark.ours_only
+def test_a_hash_in_place_of_a_password_counts_on_all_members(cluster_with):
+    """Also as `echo HASH | base64` writes it, with line ends inside and outside."""
+    cluster = cluster_with(OURS, "3.5", OURS, **{"bcrypt-cost": 4})
+    wait_version(cluster, "3.5.0")
+    hashed = subprocess.run(["perl", "-e", "print crypt('new', '$2a$04$' . '.' x 22)"], capture_output=True, check=True).stdout
+    forms = {"plain": base64.b64encode(hashed), "wrapped": base64.encodebytes(hashed + b"\n")}
+    names = []
+    for member in cluster.members[:2]:
+        for form, text in forms.items():
+            names.append(f"{form}-{member.name}")
+            member.ask("Auth.UserAdd", name=names[-1], password="old")
+            member.ask("Auth.UserChangePassword", name=names[-1], hashedPassword=text.decode())
+    calls = UserCalls(cluster.members[0])
+    set_up(calls)
+    for member in cluster.members:
+        for name in names:
+            user(member, name, "new").close()
+            assert all(isinstance(log_in(member.endpoint, name, other), Failure) for other in ("old", ""))
+    calls.close()
+
+
+@pytest.mark.ours_only
+def test_a_hash_in_place_of_a_password_is_refused_at_version_3_4(cluster_with):
+    cluster = cluster_with(OURS, **{"bcrypt-cost": 4, "max-cluster-version": "3.4"})
+    wait_version(cluster, "3.4.0")
+    (member,) = cluster.members
+    member.ask("Auth.UserAdd", name="ann", password="old")
+    assert member.call("Auth.UserChangePassword", name="ann", hashedPassword="aGFzaA==").code == "FAILED_PRECONDITION"
 
 
 @pytest.mark.ours_only

@@ -63,6 +63,20 @@ def test_a_base_that_cannot_be_saved_is_refused(member_with, backing_up, directo
     assert "unmounted or emptied" in refusal(member, "--user=root:r")
 
 
+def test_the_wait_for_a_base_ends_with_its_member(backing_up):
+    member = backing_up()
+    typed(member, "put a 1")
+    kill = ["-P", member.data_dir / "member/backup.tmp", "-e", "trace=openat", "-e", "inject=openat:signal=KILL"]
+    command = ["strace", "-f", "-o", os.devnull, *kill, "-p", str(member.process.pid)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE) as trace:
+        try:
+            assert b"attached" in trace.stderr.readline()
+            assert etcdctl([member.endpoint], "backup", "base").returncode != 0
+            assert member.process.wait(30) == -signal.SIGKILL
+        finally:
+            trace.kill()
+
+
 def test_a_kept_moment_outlasts_its_timeline(backing_up, member_with, url, directory):
     key, scratch = ["--key-file", KEY], ["--scratch-dir", directory]
     member = backing_up("--backup-key-file", str(KEY))

@@ -24,7 +24,8 @@ package struct Inspector: Sendable {
     /// The response of swift-etcd's own service; nil if the member, or a proxy before it, does not have that.
     func ask(_ method: InspectionMethod, _ request: InspectionRequest) async throws -> [UInt8]? {
         do {
-            return try await etcd.call(path: method.rawValue, request.encoded)
+            // A base may take hours, and a second attempt would wait that long for a member that has died.
+            return try await etcd.call(path: method.rawValue, request.encoded, isRepeatable: method != .saveBase)
         } catch let error as EtcdError where error.code == .unimplemented {
             return nil
         }

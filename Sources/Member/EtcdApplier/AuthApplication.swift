@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdAuth
+import EtcdGoText
 import EtcdMembership
 import EtcdPassword
 import EtcdWireFormat
@@ -143,18 +144,15 @@ extension Applier {
     ) throws(EtcdError) -> [UInt8] {
         if password.isEmpty && hashed.isEmpty && !seriesRules.hashesEmptyPasswords { return [] }
         guard hashed.isEmpty else {
-            guard let hash = Data(base64Encoded: hashed) else { throw .passwordForPasswordlessUser }
-            return [UInt8](hash)
+            guard let hash = try? Base64.decode(Array(hashed.utf8)) else { throw .passwordForPasswordlessUser }
+            return hash
         }
         var salt: [UInt8] = []
         for word in [place.index &* 0x9e37_79b9_7f4a_7c15, place.term &* 0xbf58_476d_1ce4_e5b9 ^ cluster.id] {
             salt += (0..<8).map { UInt8(truncatingIfNeeded: word >> (8 * $0)) }
         }
-        do throws(Bcrypt.Failure) {
-            return try Bcrypt.hashCut(password.utf8, cost: Bcrypt.defaultCost, salt: salt)
-        } catch {
-            throw EtcdError(.unknown, "\(error)")
-        }
+        // etcd applies the entry whatever its password, and so must this member. No password matches an empty hash.
+        return (try? Bcrypt.hashCut(password.utf8, cost: Bcrypt.defaultCost, salt: salt)) ?? []
     }
 
     private func grantPermission(_ bytes: UnsafeRawBufferPointer) throws(EtcdError) {

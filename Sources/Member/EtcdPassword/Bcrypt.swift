@@ -46,6 +46,7 @@ package enum Bcrypt {
     package static func hashCut(
         _ password: some Collection<UInt8>, cost: Int, salt: [UInt8]
     ) throws(Failure) -> [UInt8] {
+        let password = password.prefix(passwordLimit)
         if password.contains(0) { throw .containsZero }
         let digits = cost < 10 ? "0\(cost)" : "\(cost)"
         let setting = Array("$2b$\(digits)$".utf8) + encode(salt)
@@ -57,7 +58,8 @@ package enum Bcrypt {
 
     /// Whether `hash` is a hash of `password`. Takes as long for a wrong password as for the right one.
     package static func verify(_ password: some Collection<UInt8>, against hash: [UInt8]) -> Bool {
-        // $2?$cc$ and 53 characters.
+        // $2?$cc$ and 53 characters. Go ignores what follows them, and the library would refuse a very long password.
+        let (hash, password) = (Array(hash.prefix(60)), password.prefix(passwordLimit))
         guard hash.count == 60, hash.starts(with: "$2".utf8), hash[3] == UInt8(ascii: "$") else { return false }
         if password.contains(0) { return false }
         // Go's `2a` is the library's `2b`. The library's own `2a` has safeguards that Go's lacks.

@@ -238,6 +238,18 @@ import Testing
         #expect(state.user("ann")?.passwordHash != state.user("empty")?.passwordHash)
     }
 
+    /// Refusing an entry that etcd applies would leave this member an auth revision behind the others.
+    @Test(arguments: [1, 72, 73, 511, 512, 100_000], [nil, 0, 71, 72])
+    func noEntryIsRefusedForItsPassword(length: Int, zeroAt: Int?) throws {
+        let replica = try Replica(version: ClusterVersion(3, 4))
+        let bytes = (0..<length).map { $0 == zeroAt ? 0 : UInt8(ascii: "x") }
+        let password = String(decoding: bytes, as: UTF8.self)
+        #expect(try replica.apply(.authUserAdd, user("ann", password: password)) == nil)
+        let hash = try #require(replica.applier.auth.state.user("ann")?.passwordHash)
+        #expect(Bcrypt.verify(bytes, against: hash) == !bytes.prefix(Bcrypt.passwordLimit).contains(0))
+        #expect(!Bcrypt.verify([], against: hash))
+    }
+
     /// Random requests of random callers: equal outcomes and equal state on members of which one restarts now and then.
     @Test(arguments: [ClusterVersion(3, 4), ClusterVersion(3, 7)])
     func membersAgree(_ version: ClusterVersion) throws {

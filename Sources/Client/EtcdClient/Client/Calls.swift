@@ -14,12 +14,12 @@ extension Etcd {
             method, writer.bytes, isRepeatable: isRepeatable, requiresLeader: requiresLeader, timeout: limit ?? timeout)
     }
 
-    /// Makes a repeatable call of a method that etcd does not have. Its keys would escape a namespace, so none has it.
-    package func call(path: String, _ request: [UInt8]) async throws -> [UInt8] {
+    /// Makes a call of a method that etcd does not have. Its keys would escape a namespace, so none has it.
+    package func call(path: String, _ request: [UInt8], isRepeatable: Bool) async throws -> [UInt8] {
         guard keyspace.prefix.isEmpty else {
             throw EtcdError(.unimplemented, "\(path) is not available in a namespace")
         }
-        return try await engine.call(path: path, request, timeout: limit)
+        return try await engine.call(path: path, request, isRepeatable: isRepeatable, timeout: limit)
     }
 
     /// Makes a server-streaming call and returns each encoded response.

@@ -21,9 +21,9 @@ extension Engine {
         return try await observation.observing(method) { try await response(to: call) }
     }
 
-    /// Makes a repeatable call of a method that etcd does not have.
-    func call(path: String, _ request: [UInt8], timeout: Duration??) async throws -> [UInt8] {
-        let plan = RetryPlan(isRepeatable: true, canRenewToken: configuration.canRenewToken, requiresLeader: false)
+    /// Makes a call of a method that etcd does not have.
+    func call(path: String, _ request: [UInt8], isRepeatable: Bool, timeout: Duration??) async throws -> [UInt8] {
+        let plan = RetryPlan(isRepeatable: isRepeatable, canRenewToken: configuration.canRenewToken)
         return try await response(
             to: Call(
                 path: path, request, plan: plan, deadline: deadline(timeout ?? configuration.timeout), engine: self))

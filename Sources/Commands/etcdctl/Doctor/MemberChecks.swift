@@ -288,7 +288,7 @@ extension Examination {
             ? ""
             : " Under auth or NOSPACE, patches before \(Set(older).sorted().joined(separator: " and ")) apply some requests differently "
                 + "from later ones and from swift-etcd, which can lose writes. While members of swift-etcd run beside them, "
-                + "send clients only to those of swift-etcd, and change no users or roles."
+                + "send clients only to those of swift-etcd, and change no users, roles or members."
         if groups.count > 1 || !older.isEmpty { add(.note, running + joining + risk) }
         conclude(running + joining)
     }

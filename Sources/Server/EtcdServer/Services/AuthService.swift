@@ -139,11 +139,17 @@ final class AuthService: Sendable {
     private func changePassword(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             var request = try Etcdserverpb_AuthUserChangePasswordRequest(request: message)
-            request.hashedPassword = ""
-            if request.password.isEmpty && passwordForm != .hashAndPassword {
-                try propose(.authUserChangePassword, request, call)
-                return
+            let needsPassword = passwordForm == .hashAndPassword
+            if request.password.isEmpty && !request.hashedPassword.isEmpty {
+                // As in etcd, the caller's own hash counts if no password comes with it.
+                guard !needsPassword else {
+                    throw EtcdError(
+                        .failedPrecondition, "etcdserver: etcd 3.4 takes no hashedPassword; give the password")
+                }
+                request.password = passwordInLog("")
+                return try propose(.authUserChangePassword, request, call)
             }
+            if request.password.isEmpty && !needsPassword { return try propose(.authUserChangePassword, request, call) }
             let asked = request
             passwords.hash(request.password, for: call) { [self] hash in
                 withHash(hash, call) { hash in
