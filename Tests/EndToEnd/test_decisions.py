@@ -640,6 +640,52 @@ def test_an_update_that_the_cluster_lacks_outlasts_its_compaction(cluster_with, 
     assert b"the only copy" in database(member).read_bytes()
 
 
+@pytest.mark.parametrize("compacts", [False, True], ids=["tombstone", "compacted"])
+def test_a_delete_that_the_cluster_lacks_is_not_undone(cluster_with, compacts):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    member = cluster.followers()[0]
+    backup = backup_of(member)
+    (drill,) = cluster_with(OURS).members
+    drill.stop()
+    shutil.copy(backup, database(drill))
+    drill.start("--force-new-cluster")
+    reconnect(drill)
+    drill.ask("KV.DeleteRange", key=b"k20")
+    revision = drill.ask("KV.DeleteRange", key=b"k21").header.revision
+    if compacts:
+        drill.ask("KV.Compact", revision=revision, physical=True)
+    drill.stop()
+    member.stop()
+    shutil.copy(database(drill), database(member))
+    member.launch()
+    assert_waits(member, state="undecided")
+
+
+def test_a_delete_that_only_a_forced_member_of_etcd_has_is_not_undone(cluster_with):
+    """etcd 3.4 forces a cluster without the last entries that its `db` has applied, so members that join it lack those."""
+    cluster = cluster_with("3.4", "3.4", "3.4")
+    member = cluster.leader()
+    member.put("gone", "comes-back")
+    member.ask("KV.DeleteRange", key=b"gone")
+    # That commits the backend, while the WAL's commit index stays in a buffer.
+    member.ask("Maintenance.Defragment")
+    cluster.kill_all()
+    for other in [one for one in cluster.members if one is not member]:
+        cluster.members.remove(other)
+        other.close()
+    member.options["force-new-cluster"] = True
+    member.start()
+    del member.options["force-new-cluster"]
+    reconnect(member)
+    joined = [cluster.add(OURS) for _ in range(2)]
+    assert [one.get("gone") for one in (member, *joined)] == [None, "comes-back", "comes-back"]
+    member.stop()
+    member.kind = OURS
+    member.launch()
+    wait_until(lambda: WAITS in member.log() or REPAIRED in member.log(), "the comparison")
+    assert_waits(member, state="undecided")
+
+
 def test_etcdctl_writes_through_a_proxy_that_also_leads_to_a_member_under_repair(cluster_with, proxy_to):
     pair = filled(cluster_with, OURS, OURS)
     waiting, (serving,) = pair.members[0], cluster_with(OURS).members

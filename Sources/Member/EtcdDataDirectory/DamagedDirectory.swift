@@ -126,8 +126,8 @@ package struct DamagedDirectory {
     /// Removes the mark, and returns true, if the database may be used again: it reads well, is another file, or an operator keeps it.
     package func releaseDatabase() -> Bool { !mark.holds(for: restored) && (try? mark.remove()) != nil }
 
-    /// Whether the database that came with the snapshot at `index` has every put that can be read in this member's. If not, it is
-    /// removed.
+    /// Whether the database that came with the snapshot at `index` has every write that can be read in this member's. If not, it
+    /// is removed.
     package mutating func isCovered(bySnapshotAt index: UInt64) throws(BackendError) -> Bool {
         let disk = snapshots.disk
         let options = BackendOptions(checksums: stateMachine.saved.checksums, readOnly: true)
@@ -144,12 +144,14 @@ package struct DamagedDirectory {
         // What still reads in a corrupt file may be right. A whole one is known to differ, and unless confirmed may be anybody's.
         let isCorrupt = damage.kind == .corrupt
         // Another value is damage only in the file that this member has written.
-        let foreignPut =
+        let foreignWrite =
             isCorrupt || history.isExchanged || history.isRewritten
-            ? successor.firstDifference(from: view, since: 0) : successor.firstForeignPut(in: view)
+            ? successor.firstDifference(from: view, since: 0) : successor.firstForeignWrite(in: view)
         let isOwn = restored.owns(own) != false && (isCorrupt ? !history.isExchanged : history.isConfirmed)
-        let isCovered = foreignPut == nil && (isOwn || successor.knowsAllKeys(of: view))
-        if isCovered { return true }
+        if foreignWrite == nil {
+            if isOwn { return true }
+            if successor.knowsAllKeys(of: view), !successor.mayUndoCompactedDelete(of: own) { return true }
+        }
         // First the room that the mark needs.
         _ = try? snapshots.removeDatabases(below: .max)
         try? mark.noteOwnWrites()

@@ -67,7 +67,8 @@ package enum Bcrypt {
         setting[2] = UInt8(ascii: "b")
         guard let computed = crypt(Array(password), setting), computed.count == hash.count else { return false }
         var difference: UInt8 = 0
-        for index in 4..<hash.count { difference |= computed[index] ^ hash[index] }
+        // Only the 31 characters after the salt: the library rewrites a salt whose unused bits are set.
+        for index in hash.indices.suffix(31) { difference |= computed[index] ^ hash[index] }
         return difference == 0
     }
 

@@ -8,7 +8,7 @@ import EtcdRaftMessages
 package struct SnapshotIntake {
     /// What the leader's store must have of the member's.
     package enum Demand: Equatable, Sendable {
-        /// Its puts from this revision on, unless the leader has compacted them.
+        /// Its puts from this revision on, unless the leader has compacted them, and no key that it has deleted since.
         case puts(since: Int64)
         /// All those puts, and a trace of each key that exists. Outside one history, a key that is gone was not deleted.
         case putsAndKeys

@@ -139,7 +139,7 @@ package struct StoreRepair {
         return request.refusal(of: label.lineage) == nil
     }
 
-    /// Whether the store that came with `message` may replace this member's, which takes reading both. A file with puts that the
+    /// Whether the store that came with `message` may replace this member's, which takes reading both. A file with writes that the
     /// cluster lacks may be their only copy, so the member waits for a decision from then on.
     package mutating func accepts(_ message: Message) -> Bool {
         guard awaits(message), let index = message.snapshot?.metadata.index else { return false }

@@ -12,8 +12,9 @@ import EtcdMessages
 /// - No member goes on serving what differs from its cluster, or with another lineage than its leader.
 /// - No member forgets entries of its history, unless it gets another store.
 ///
-/// Each key is put once and never deleted, so a store is judged by its contents alone.
+/// Each key is put once and deleted only in a drill, so a store is judged by its contents alone.
 final class Ledger {
+    /// In those of a file, a tombstone is an empty value.
     private typealias Contents = [String: String]
 
     private struct Pair: Hashable {
@@ -56,10 +57,21 @@ final class Ledger {
         }
         world.recorder.note(.replacementJudged, machine.number)
         disputed[machine.number] = nil
+        checkDeletes(on: machine, stayIn: new)
         guard let key = lost.keys.min() else { return }
         world.recorder.violate(
             "m\(machine.number) gives up the last copy of acknowledged writes: \(lost.count), such as \(key), for \(new[key] ?? "nothing")"
         )
+    }
+
+    private func checkDeletes(on machine: SimulatedMachine, stayIn new: Contents) {
+        let undone = contents(of: DirectoryImage.database, on: machine).filter { key, value in
+            value.isEmpty && new[key] == Self.value
+        }
+        guard let key = undone.keys.min() else { return }
+        let others = world.machines.filter { $0 !== machine }.map { contents(of: DirectoryImage.database, on: $0) }
+        let isElsewhere = others.contains { $0[key]?.isEmpty == true }
+        world.recorder.check(isElsewhere, "m\(machine.number) gives up the last copy of the delete of \(key)")
     }
 
     /// `process` has just made `count` revisions. A put of another history could as well have been a deletion.

@@ -195,13 +195,26 @@ final class TiredOperator {
         let backend = try Backend(disk: disk, path: "db")
         defer { backend.close() }
         let store = try Store(backend: backend)
-        let puts = 1 + random.below(200)
-        for number in 0..<puts {
+        let (keys, start) = (try store.contents().keys.sorted(), store.currentRevision)
+        if !keys.isEmpty, random.one(in: 2) {
+            let key = random.pick(keys)
+            counts["deleteInDrill", default: 0] += 1
+            ledger.acknowledged.remove(key)
             store.begin()
-            store.put(key: Array("foreign\(number)".utf8), value: nextWrongValue(), lease: 0)
+            store.deleteRange(key: Array(key.utf8), end: nil)
             _ = store.end()
+            if random.one(in: 3) {
+                try store.compact(at: store.currentRevision)
+                while store.compactionPending { _ = store.compactionStep() }
+            }
+        } else {
+            for number in 0...random.below(200) {
+                store.begin()
+                store.put(key: Array("foreign\(number)".utf8), value: nextWrongValue(), lease: 0)
+                _ = store.end()
+            }
         }
-        let entries = UInt64(puts + random.below(random.pick([10, 2_000])))
+        let entries = UInt64(store.currentRevision - start) + UInt64(random.below(random.pick([10, 2_000])))
         backend.setConsistentIndex(backend.consistentIndex + entries, term: backend.term)
         try backend.commitNow()
         let file = try disk.open("db", .read)

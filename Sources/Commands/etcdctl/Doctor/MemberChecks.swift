@@ -266,16 +266,16 @@ extension Examination {
         }
         // Some releases of etcd still show the higher version after a downgrade.
         let metrics = view.members.compactMap(\.metrics)
-        let certain = metrics.filter(\.isSwiftEtcd).compactMap(\.clusterVersion).max()
+        let reliable = metrics.filter(\.isSwiftEtcd).compactMap(\.clusterVersion).max()
         for (member, version) in versions {
-            guard let certain, let release = PatchRelease(version), release.series < certain else { continue }
+            guard let reliable, let release = PatchRelease(version), release.series < reliable else { continue }
             add(
                 .critical, member,
-                "\(member.label) runs \(version), which is older than the cluster version \(certain.series) and misreads "
+                "\(member.label) runs \(version), which is older than the cluster version \(reliable.series) and misreads "
                     + "what the others write. Stop it, and replace it with an empty member.")
         }
         let groups = Dictionary(grouping: versions, by: \.value).sorted { $0.key < $1.key }
-        let agreed = certain ?? metrics.compactMap(\.clusterVersion).max()
+        let agreed = reliable ?? metrics.compactMap(\.clusterVersion).max()
         let joining = agreed.map { " The cluster version is \($0.series), so no etcd older than that can join." } ?? ""
         let list = groups.map { "\($0.key) (\(Self.names($0.value.map(\.member))))" }.joined(separator: ", ")
         let running =

@@ -14,32 +14,45 @@ package struct Successor: ~Copyable {
 
     package init(at path: String, on disk: any Disk) throws(BackendError) {
         let backend = try Backend(disk: disk, path: path, options: BackendOptions(checksums: nil, readOnly: true))
-        var compacted: Int64 = 0
-        for key in [MetaKey.scheduledCompactRevision, MetaKey.finishedCompactRevision] {
-            compacted = max(compacted, try backend.get(.meta, key)?.withUnsafeBytes { RevisionKey($0) }?.main ?? 0)
-        }
+        let compacted = try Self.compactedRevision(of: backend)
         self.backend = backend
         compactedRevision = compacted
     }
 
     deinit { backend.close() }
 
-    /// The first revision from `revision` on at which `own` has a put that this lacks or stores otherwise.
+    /// The first revision from `revision` on at which `own` has a put that this lacks or stores otherwise, or else a delete that
+    /// this would undo.
     package func firstDifference(from own: BackendView, since revision: Int64) -> Int64? {
-        firstPut(in: own, since: revision) { put, counterpart in
+        let put = firstPut(in: own, since: revision) { put, counterpart in
             counterpart.map { CRC32C.update(0, $0) } != CRC32C.update(0, put)
         }
+        // To check a compacted delete takes reading everything, which a comparison of the latest changes must not cost.
+        return put ?? firstUndoneDelete(in: own, since: revision == 0 ? 0 : max(revision, compactedRevision + 1))
     }
 
-    /// The first revision at which `own` has a put that is foreign to this history. Damage changes the value of a put, and a skipped
-    /// entry its revision; neither makes it foreign.
-    package func firstForeignPut(in own: BackendView) -> Int64? {
+    /// The first revision at which `own` has a put that is foreign to this history, or else a delete that this would undo. Damage
+    /// changes the value of a put, and a skipped entry its revision; neither makes it foreign.
+    package func firstForeignWrite(in own: BackendView) -> Int64? {
         var fingerprints: Set<UInt64>?
-        return firstPut(in: own, since: 0) { put, counterpart in
+        let put = firstPut(in: own, since: 0) { put, counterpart in
             guard !Self.haveOneKey(put, counterpart), let put = try? KeyValueView(put) else { return false }
             if fingerprints == nil { fingerprints = allFingerprints() }
             return fingerprints?.contains(put.fingerprint) != true
         }
+        return put ?? firstUndoneDelete(in: own, since: 0)
+    }
+
+    /// Whether this has a key that `own` lacks, from a revision that `own` has compacted. Then nothing shows whether `own` has lost
+    /// the put, or this a delete.
+    package func mayUndoCompactedDelete(of own: Backend) -> Bool {
+        guard let compacted = try? Self.compactedRevision(of: own), compacted > 0 else { return false }
+        var keys = existingKeys { _, revision in revision <= compacted }
+        let isRead: Void? = try? own.view().forEach(fromMain: 0) { _, stored in
+            if let change = try? KeyValueView(stored) { keys.remove([UInt8](change.key)) }
+            return !keys.isEmpty
+        }
+        return isRead != nil && !keys.isEmpty
     }
 
     /// Whether this has, for every key that exists in `own`, its value or a change that is no older. A compaction may have dropped
@@ -60,6 +73,47 @@ package struct Successor: ~Copyable {
             return !keys.isEmpty
         }
         return keys.isEmpty
+    }
+
+    private static func compactedRevision(of backend: Backend) throws(BackendError) -> Int64 {
+        var compacted: Int64 = 0
+        for key in [MetaKey.scheduledCompactRevision, MetaKey.finishedCompactRevision] {
+            compacted = max(compacted, try backend.get(.meta, key)?.withUnsafeBytes { RevisionKey($0) }?.main ?? 0)
+        }
+        return compacted
+    }
+
+    /// The first revision from `start` on at which `own` deletes a key that exists in this, with a value from before.
+    private func firstUndoneDelete(in own: BackendView, since start: Int64) -> Int64? {
+        var deletes: [[UInt8]: Int64] = [:]
+        try? own.forEach(fromMain: start) { revision, stored in
+            if revision.isTombstone, let change = try? KeyValueView(stored) {
+                deletes[[UInt8](change.key)] = revision.main
+            }
+            return true
+        }
+        guard let first = deletes.values.min() else { return nil }
+        // In one history this has the same tombstones, and its older revisions need not be read.
+        try? backend.view().forEach(fromMain: first) { revision, stored in
+            guard let change = try? KeyValueView(stored) else { return true }
+            let key = [UInt8](change.key)
+            if let deleted = deletes[key], revision.main >= deleted { deletes[key] = nil }
+            return !deletes.isEmpty
+        }
+        guard !deletes.isEmpty else { return nil }
+        return existingKeys { key, _ in deletes[key] != nil }.compactMap { deletes[$0] }.min()
+    }
+
+    /// The keys that exist in this, and that `isWanted` accepts with the revision of their last put.
+    private func existingKeys(where isWanted: ([UInt8], Int64) -> Bool) -> Set<[UInt8]> {
+        var keys: Set<[UInt8]> = []
+        try? backend.view().forEach(fromMain: 0) { revision, stored in
+            guard let change = try? KeyValueView(stored) else { return true }
+            let key = [UInt8](change.key)
+            if !revision.isTombstone, isWanted(key, revision.main) { keys.insert(key) } else { keys.remove(key) }
+            return true
+        }
+        return keys
     }
 
     private static func haveOneKey(_ put: UnsafeRawBufferPointer, _ counterpart: UnsafeRawBufferPointer?) -> Bool {

@@ -15,9 +15,9 @@ enum PasswordForm: Equatable {
     ///   - others: the releases of the other members, nil for one that is not connected. A higher version of the cluster
     ///     does not keep 3.4 out, which learns it only from a snapshot or a v2 request.
     init(cluster: ClusterVersion?, others: [PatchRelease?]) {
-        let oldest = ClusterVersion(3, 4)
+        let withoutHashes = ClusterVersion(3, 4)
         // At that version a member of 3.4 may join or come back at any time, and read the entry.
-        if cluster == oldest || others.contains(where: { $0?.series == oldest }) {
+        if cluster == withoutHashes || others.contains(where: { $0?.series == withoutHashes }) {
             self = .hashAndPassword
         } else {
             self = others.contains(nil) ? .hashAndFiller : .hash
