@@ -671,8 +671,7 @@ def test_a_delete_that_only_a_forced_member_of_etcd_has_is_not_undone(cluster_wi
     member.ask("Maintenance.Defragment")
     cluster.kill_all()
     for other in [one for one in cluster.members if one is not member]:
-        cluster.members.remove(other)
-        other.close()
+        cluster.forget(other)
     member.options["force-new-cluster"] = True
     member.start()
     del member.options["force-new-cluster"]

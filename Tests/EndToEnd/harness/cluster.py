@@ -279,6 +279,10 @@ class Cluster:
             except TimeoutError as late:
                 raise TimeoutError(f"{late}\n{member.log_end()}") from None
             member.process = None
+        self.forget(member)
+
+    def forget(self, member: ClusterMember) -> None:
+        """Leaves out a member that does not run, and that the cluster no longer lists."""
         self.members.remove(member)
         self._gone.append(member)
 
