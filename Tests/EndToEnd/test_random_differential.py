@@ -115,7 +115,7 @@ class Requests:
         return "Maintenance.HashKV", {} if revision in self.compactions else {"revision": revision}
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.soak] * (seed > 1)) for seed in SEEDS])
 def test_random_requests(pair, seed):
     def script(calls: Calls) -> None:
         requests = Requests(seed)

@@ -5,7 +5,6 @@ import os
 import random
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -16,11 +15,9 @@ from harness.waiting import thread_files, wait_until
 from test_repair import database, reconnect
 from test_storage import SlowReader, resident_anonymous
 
-pytestmark = pytest.mark.ours_only
+pytestmark = [pytest.mark.ours_only, pytest.mark.soak]
 
 VALUE = 5_000
-# Each of these cases takes thousands of single puts; CI keeps one of every test.
-in_soak = partial(pytest.param, marks=pytest.mark.soak)
 
 
 def write(member, keys, size=VALUE) -> None:
@@ -365,7 +362,7 @@ def test_a_stop_reads_no_values(cluster_with):
     assert len(member.ask("Lease.LeaseTimeToLive", ID=lease, keys=True).keys) == 100_000
 
 
-@pytest.mark.parametrize(("keys", "kind"), [in_soak(1_000, OURS), (10_000, OURS), in_soak(1_000, GO)])
+@pytest.mark.parametrize(("keys", "kind"), [(1_000, OURS), (10_000, OURS), (1_000, GO)])
 def test_a_follower_gets_what_it_missed_from_the_wal(cluster_with, keys, kind):
     cluster = cluster_with(OURS, OURS, kind, snapshot_count=100)
     leader, _, absent = cluster.members
@@ -386,7 +383,7 @@ def test_a_follower_gets_what_it_missed_from_the_wal(cluster_with, keys, kind):
     cluster.assert_equal_hashes()
 
 
-@pytest.mark.parametrize("kind", [in_soak(OURS), GO])
+@pytest.mark.parametrize("kind", [OURS, GO])
 def test_a_follower_gets_what_etcd_would_send_even_if_a_snapshot_is_smaller(cluster_with, kind):
     """A snapshot would cancel its watches. 11,200 entries make one due here, and not in etcd 3.5."""
     cluster = cluster_with(OURS, OURS, kind, unsafe_no_fsync=True)
@@ -416,7 +413,7 @@ def test_a_follower_that_catches_up_across_compactions_stays_within_the_quota(cl
     assert not leader.ask("Maintenance.Alarm").alarms
 
 
-@pytest.mark.parametrize("missed", [in_soak("defragmentation"), "small entries that store much"])
+@pytest.mark.parametrize("missed", ["defragmentation", "small entries that store much"])
 def test_a_follower_is_sent_no_more_than_it_surely_has_room_for(cluster_with, missed):
     cluster = cluster_with(OURS, OURS, OURS, snapshot_count=10, quota_backend_bytes=24_000_000, unsafe_no_fsync=True)
     leader, _, absent = cluster.members
@@ -442,8 +439,7 @@ def test_a_follower_is_sent_no_more_than_it_surely_has_room_for(cluster_with, mi
     absent.put("after")
 
 
-@pytest.mark.parametrize(("kind", "quota", "gets_snapshot"), [
-    (OURS, 100, False), in_soak(OURS, 12, True), in_soak(GO, 100, True)])
+@pytest.mark.parametrize(("kind", "quota", "gets_snapshot"), [(OURS, 100, False), (OURS, 12, True), (GO, 100, True)])
 def test_a_backlog_across_a_compaction_goes_to_a_follower_that_reports_room(cluster_with, kind, quota, gets_snapshot):
     cluster = cluster_with(OURS, OURS, kind, snapshot_count=10, unsafe_no_fsync=True)
     leader, _, absent = cluster.members

@@ -11,18 +11,21 @@ Value = TypeVar("Value")
 
 # Short enough not to slow a test down, long enough not to take a core from the server.
 POLL_INTERVAL = 0.01
+# A long wait is for a timer, and its probes would take the processor from other tests.
+LONGEST_POLL_INTERVAL = 0.05
 
 
-def wait_until(probe: Callable[[], Value], what: str, timeout: float = 60.0, interval: float = POLL_INTERVAL) -> Value:
+def wait_until(probe: Callable[[], Value], what: str, timeout: float = 60.0, interval: float | None = None) -> Value:
     """Calls `probe` until it returns something true and returns that. Fails with `what` after `timeout` seconds."""
-    deadline = time.monotonic() + timeout
+    began = time.monotonic()
     while True:
         value = probe()
         if value:
             return value
-        if time.monotonic() > deadline:
+        waited = time.monotonic() - began
+        if waited > timeout:
             raise TimeoutError(f"after {timeout:.0f} s still waiting for {what}")
-        time.sleep(interval)
+        time.sleep(min(max(POLL_INTERVAL, waited / 20), LONGEST_POLL_INTERVAL) if interval is None else interval)
 
 
 def thread_files(pid: int, name: str) -> list[str]:
