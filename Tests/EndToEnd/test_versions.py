@@ -4,6 +4,7 @@ Genuine 3.6 and 3.7 take part where they are there (see harness/settings.py); 3.
 
 import json
 import re
+import shutil
 import subprocess
 import urllib.request
 from contextlib import closing
@@ -45,6 +46,45 @@ def test_the_last_member_of_a_new_cluster_comes_late(directory: Path, kind):
         assert late.get("a") == "1"
         wait_version(cluster, f"{kind}.0")
         assert V2(first).put("/x", "1").status == (500 if kind in NEWER else 201)
+
+
+@pytest.mark.parametrize("kind", [GO, "3.5"])
+def test_a_restart_before_the_version_is_decided_ends_no_member(directory: Path, kind):
+    """The entry that showed which requests the leader reads is behind a snapshot by then."""
+    with closing(Cluster(directory, (kind, OURS, GO))) as cluster:
+        leader, ours, late = cluster.members
+        ours.options["election-timeout"] = 20_000
+        ours.options["initial-election-tick-advance"] = False
+        leader.launch()
+        ours.start()
+        assert version(ours)["etcdcluster"] == "3.0.0"
+        wait_until(lambda: list(ours.data_dir.glob("member/snap/*.snap")), "the snapshot")
+        ours.stop()
+        ours.start()
+        late.start()
+        leader.put("a", "1")
+        assert late.get("a") == "1"
+
+
+def test_a_member_that_has_missed_a_downgrade_ends_no_member(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS)
+    wait_version(cluster, "3.7.0")
+    behind, *others = cluster.members
+    behind.stop()
+    earlier = shutil.copytree(behind.data_dir, behind.directory / "earlier")
+    behind.start()
+    others[0].ask("Maintenance.Downgrade", action="ENABLE", version="3.4")
+    wait_until(lambda: all("ready to downgrade" in member.log() for member in cluster.members), "the downgrade")
+    for member in cluster.members:
+        member.stop()
+    shutil.rmtree(behind.data_dir)
+    earlier.rename(behind.data_dir)
+    for member in others:
+        member.kind = GO
+        member.launch()
+    cluster.wait_healthy()
+    behind.start()
+    assert cluster.running() == cluster.members and all(member.is_healthy() for member in others)
 
 
 @pytest.mark.parametrize("kind", NEWER)

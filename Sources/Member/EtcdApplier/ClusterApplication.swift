@@ -21,7 +21,7 @@ extension Applier {
         var answer: [UInt8] = []
         if path == ClusterRequest.versionPath {
             if let version = ClusterVersion(String(decoding: request.value, as: UTF8.self)) {
-                setVersion(version, entry, as: .storeV2)
+                setVersion(version, entry)
             }
         } else if let id = ClusterRequest.publishingMember(path) {
             if let attributes = MemberJSON.attributes(request.value) { publish(attributes, for: id, entry) }
@@ -54,7 +54,7 @@ extension Applier {
         switch kind {
         case .clusterVersionSet:
             let request: Membershippb_ClusterVersionSetRequest = try message(bytes)
-            if let version = ClusterVersion(request.ver) { setVersion(version, entry, as: .own) }
+            if let version = ClusterVersion(request.ver) { setVersion(version, entry) }
         case .clusterMemberAttrSet:
             let request: Membershippb_ClusterMemberAttrSetRequest = try message(bytes)
             let attributes = PublishedAttributes(
@@ -89,8 +89,7 @@ extension Applier {
         return (try? response.serializedBytes()) ?? []
     }
 
-    private func setVersion(_ version: ClusterVersion, _ entry: Entry, as form: ClusterRequest.Form) {
-        clusterForms.noteVersion(in: form)
+    private func setVersion(_ version: ClusterVersion, _ entry: Entry) {
         if let previous = cluster.version, version < previous { snapshotAwaitedAt = entry.index }
         cluster.version = version
         Cluster.record(version, in: keyTree)

@@ -44,7 +44,7 @@ extension MemberCore {
     /// outdated by an entry that is under way.
     package func downgradeEntry(_ target: ClusterVersion?, id: UInt64, _ own: PublishedAttributes) -> [UInt8] {
         ClusterRequest.downgrade(DowngradeState(target: target), memberID: settings.memberID, own)
-            .entry(id: id, as: applier.clusterForms.form(for: clusterVersion))
+            .entry(id: id, as: form(for: clusterVersion))
     }
 
     /// Checks that the cluster may be downgraded to the version that `text` names, with the errors of
@@ -57,10 +57,21 @@ extension MemberCore {
         return target
     }
 
+    /// The form that all members read while the cluster's version is `version`.
+    ///
+    /// The peers count too: this member may not have applied the latest version, and 3.0 says nothing about those that run.
+    private func form(for version: ClusterVersion?) -> ClusterRequest.Form {
+        let decided = version.flatMap { $0 > .minimum ? $0 : nil }
+        let peers = ([leader] + applier.cluster.members.keys).filter { $0 != settings.memberID }.compactMap(peerVersion)
+        let oldest = (peers + [decided ?? .server]).min() ?? .server
+        // Until the version is decided, a member of 3.4 may still come wherever one of 3.5 runs.
+        return oldest < (decided == nil ? .storageVersions : .clusterRequests) ? .storeV2 : .own
+    }
+
     @discardableResult
     private func propose(_ request: ClusterRequest, for version: ClusterVersion?, now: Int64) -> UInt64 {
         let id = nextRequestID()
-        propose([(id, request.entry(id: id, as: applier.clusterForms.form(for: version)))], now: now)
+        propose([(id, request.entry(id: id, as: form(for: version)))], now: now)
         return id
     }
 }

@@ -120,6 +120,8 @@ package final class MemberCore {
     private(set) var announcedCommit: UInt64 = 0
     /// Since when a peer has been connected without a break, on the clock of `now`; nil if it is not connected.
     package var peerActiveSince: (UInt64) -> Int64? = { _ in .min }
+    /// The version of a peer's server, as it last said; nil if it has not been heard since this member started.
+    package var peerVersion: (UInt64) -> ClusterVersion? = { _ in .server }
     var membershipChanges = MembershipChangeQueue()
     var leaseChanges = PendingLeaseChanges()
     var forwardedChanges = ForwardedChanges()

@@ -18,8 +18,9 @@ package struct Publication: Sendable {
 
     /// Proposes the attributes if that is due.
     package mutating func proposeIfDue(_ core: MemberCore, now: Int64) {
-        // The cluster's version decides the form of the request.
-        guard !isDone, core.leader != 0, core.clusterVersion != nil, now >= due else { return }
+        guard !isDone, core.leader != 0, now >= due else { return }
+        // The versions of the cluster and of the peers decide the form of the request.
+        guard core.clusterVersion != nil, core.isLeader || core.peerVersion(core.leader) != nil else { return }
         // The first proposals may be lost on connections that are still being made, so they are repeated soon. Later
         // ones have as much time as any request.
         let settings = core.settings

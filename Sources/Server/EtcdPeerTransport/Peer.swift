@@ -111,9 +111,15 @@ final class Peer {
         messages.flush()
     }
 
+    func noteVersion(_ version: String) {
+        guard version != status.serverVersion else { return }
+        status.serverVersion = version
+        post()
+    }
+
     /// The peer, whose server has `version`, has opened one of its streams.
     func attach(_ connection: PeerServerConnection, _ kind: StreamKind, at position: StreamPosition?, version: String) {
-        status.serverVersion = version
+        noteVersion(version)
         if kind == .appends { core.events.connected(id) }
         (kind == .appends ? appends : messages).attach(connection, at: position)
         flush()

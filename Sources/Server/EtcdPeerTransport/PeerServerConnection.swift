@@ -208,6 +208,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
             return response(refusal)
         }
         core.noteSender(headers.from, urls: headers.peerURLs)
+        if let from = headers.from { core.peers[from]?.noteVersion(headers.serverVersion) }
         return nil
     }
 

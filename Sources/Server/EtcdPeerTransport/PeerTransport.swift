@@ -196,6 +196,9 @@ package final class PeerTransport: Sendable {
     /// is not.
     package func activeSince(_ id: UInt64) -> Int64? { core.board[id]?.activeSince }
 
+    /// The version that the peer `id` last reported. It is known before the peer's first message arrives.
+    package func serverVersion(_ id: UInt64) -> String? { core.board[id]?.serverVersion }
+
     /// Logs a recurring warning about a peer, rate-limited per `subject` like the transport's own warnings.
     package func warn(_ text: String, about subject: String, _ metadata: Logger.Metadata) {
         put(.perform { $0.warn("\(text)", about: "\(text) \(subject)", metadata) })

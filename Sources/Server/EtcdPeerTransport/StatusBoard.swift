@@ -4,7 +4,7 @@ import Synchronization
 package struct PeerStatus: Equatable, Sendable {
     /// Since when it has been reachable without a break, in milliseconds of the monotonic clock; nil when it is not.
     package var activeSince: Int64?
-    /// The server version that it reported when it last opened a stream; nil before the first.
+    /// The server version that it reported with its last stream or post; nil before the first.
     package var serverVersion: String?
     /// How many streams to the peer are open, and how many from it: two of each when all is well.
     package var streamsOut = 0

@@ -132,9 +132,10 @@ final class StreamReader: @unchecked Sendable {
         channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
     }
 
-    /// The peer has accepted the stream, and writes it from `start`.
-    func opened(_ connection: StreamReaderConnection, at start: StreamPosition, isDirect: Bool) {
+    /// The peer, whose server has `version`, has accepted the stream, and writes it from `start`.
+    func opened(_ connection: StreamReaderConnection, at start: StreamPosition, version: String?, isDirect: Bool) {
         guard attempts.contains(where: { $0 === connection }) else { return }
+        if let version { peer.noteVersion(version) }
         self.isDirect = isDirect
         next?.cancel()
         next = nil
@@ -286,7 +287,9 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
             if head.status == .ok {
                 let port = head.headers.first(name: PeerHeader.remotePort).flatMap { Int($0) }
                 let start = head.headers.first(name: PeerHeader.streamPosition).flatMap(StreamPosition.init(text:))
-                reader.opened(self, at: start ?? .unknown, isDirect: port != nil && port == context.localAddress?.port)
+                reader.opened(
+                    self, at: start ?? .unknown, version: head.headers.first(name: PeerHeader.serverVersion),
+                    isDirect: port != nil && port == context.localAddress?.port)
             } else if head.status.code >= 200 {
                 refusal = (head.status.code, "")
             }

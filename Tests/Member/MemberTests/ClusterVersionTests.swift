@@ -99,16 +99,22 @@ import Testing
         #expect(member.core.needsSnapshot)
     }
 
-    /// What a leader of etcd 3.4 or 3.5 writes is what those that are there read.
-    @Test func aMemberWritesAsItsLeaderDoes() throws {
-        let member = try SimulatedMember()
-        try member.elect()
-        let id = member.core.nextRequestID()
-        member.core.propose([(id, ClusterRequest.version(.minimum).entry(id: id, as: .storeV2))], now: member.now)
-        try member.settle()
-        member.core.publish(own, now: member.now)
-        try member.settle()
-        #expect(try kinds(member) == ["legacy", "legacy"])
+    /// The version that a member has applied may be old, and 3.0 does not say who runs. Nothing but the peers shows it.
+    @Test(
+        arguments: [
+            (0, 4, "legacy"), (0, 5, "legacy"), (0, 6, "clusterMemberAttrSet"), (0, 7, "clusterMemberAttrSet"),
+            (4, 7, "legacy"), (5, 4, "legacy"), (5, 5, "clusterMemberAttrSet"), (7, 4, "legacy"),
+        ])
+    func aMemberWritesWhatItsOldestPeerReads(applied: Int, peer: Int, expected: String) throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        leader.core.decideClusterVersion([ClusterVersion(3, applied)], now: leader.now)
+        try trio.settle()
+        let oldest = try #require(trio.follower).core.settings.memberID
+        leader.core.peerVersion = { $0 == oldest ? ClusterVersion(3, peer) : .server }
+        leader.core.publish(own, now: leader.now)
+        try trio.settle()
+        #expect(try kinds(leader).last == expected)
     }
 
     /// Members of 3.7 end on entries that those of 3.4 and 3.5 wrote, so whoever comes gets a snapshot.

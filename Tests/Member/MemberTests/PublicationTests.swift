@@ -37,6 +37,22 @@ import Testing
         #expect(away.core.term == leader.core.term)
     }
 
+    /// A leader of etcd 3.4 would crash at a request of the wrong form.
+    @Test func nothingIsProposedBeforeTheLeadersVersionIsKnown() throws {
+        let (group, leader) = try group()
+        var trio = group
+        let restarted = try #require(trio.follower)
+        try restarted.restart()
+        restarted.core.peerVersion = { _ in nil }
+        start(restarted)
+        trio.cut = []
+        for _ in 0..<5 { try trio.tick() }
+        #expect(restarted.core.leader == leader.core.settings.memberID && !restarted.isReady)
+        restarted.core.peerVersion = { _ in .server }
+        for _ in 0..<5 where !restarted.isReady { try trio.tick() }
+        #expect(restarted.isReady)
+    }
+
     @Test func withoutAQuorumNobodyIsReady() throws {
         let (group, leader) = try group()
         var trio = group

@@ -7,7 +7,7 @@ import EtcdMessages
 /// A database that is to take the place of a member's own. A lineage says what a store should hold; this looks at what it does hold,
 /// since people copy files and members can apply wrongly.
 ///
-/// What the successor has compacted cannot be compared, and neither can what is unreadable in the member's own file.
+/// Puts that the successor has compacted cannot be compared, and neither can what is unreadable in the member's own file.
 package struct Successor: ~Copyable {
     private let backend: Backend
     private let compactedRevision: Int64

@@ -240,6 +240,7 @@ final class MemberThread: @unchecked Sendable {
     private func run() {
         core.applyObserver = ApplyObservation(running.metrics.server, running.slow)
         core.peerActiveSince = { [peers = running.peers] in peers.activeSince($0) }
+        core.peerVersion = { [peers = running.peers] in peers.serverVersion($0).map { ClusterVersion($0) ?? .server } }
         core.storeUse = loan
         loop.timeOfDay = { Clock.unixNanoseconds }
         connectToMembers()
