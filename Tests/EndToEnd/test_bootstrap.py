@@ -238,6 +238,42 @@ def test_the_way_back_of_a_cluster(cluster_with):
         bolt.check(member.data_dir / "member" / "snap" / "db")
 
 
+def gone_back(cluster_with, **options):
+    """A cluster of ours that was downgraded, and runs 3.4."""
+    cluster = cluster_with(OURS, OURS, OURS, **options)
+    wait_version(cluster.members[0], "3.7.0")
+    cluster.members[0].ask("Maintenance.Downgrade", action=ENABLE, version="3.4")
+    wait_until(lambda: all("The server is ready to downgrade" in member.log() for member in cluster.members), "the downgrade")
+    for member in cluster.members:
+        cluster.exchange(member, GO)
+    return cluster
+
+
+def test_a_cluster_that_went_back_is_upgraded_as_any_other(cluster_with):
+    """Nothing in etcd 3.4 ends a downgrade."""
+    cluster = gone_back(cluster_with)
+    for kind, expected in (("3.5", "3.5.0"), (OURS, "3.7.0")):
+        for member in cluster.members:
+            cluster.exchange(member, kind)
+        for member in cluster.members:
+            wait_version(member, expected)
+
+
+def test_a_cancellation_that_members_of_3_4_have_missed_lowers_no_version(cluster_with):
+    cluster = gone_back(cluster_with, snapshot_count=20)
+    first, *others = cluster.members
+    cluster.exchange(first, OURS)
+    first.ask("Maintenance.Downgrade", action=CANCEL)
+    for _ in range(60):
+        first.put("a", "1")
+    for member in others:
+        cluster.exchange(member, OURS)
+    cluster.move_leader(first)
+    for member in cluster.members:
+        wait_version(member, "3.7.0")
+        assert not member.ask("Maintenance.Status").downgradeInfo.enabled
+
+
 def test_giving_up_the_way_back_beside_genuine_members(cluster_with):
     """The request is in the log of 3.4 members, who must not end on it."""
     cluster = cluster_with(OURS, OURS, OURS)

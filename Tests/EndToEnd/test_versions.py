@@ -99,6 +99,21 @@ def test_writes_of_version_2_are_refused_where_newer_members_are(cluster_with, k
     assert all(member.get("a") == "1" for member in cluster.members)
 
 
+def test_no_downgrade_to_3_4_begins_unless_all_members_can_follow(cluster_with):
+    """Members of 3.7 end on the entry that sets that version, and one that is away may be such."""
+    for kind in (OURS, *NEWER):
+        cluster = cluster_with(OURS, OURS, kind)
+        ours, other = cluster.members[0], cluster.members[2]
+        wait_version(cluster, "3.6.0" if kind == "3.6" else "3.7.0")
+        cluster.move_leader(ours)
+        if kind == OURS:
+            other.stop()
+        for action in ("VALIDATE", "ENABLE"):
+            refusal = ours.call("Maintenance.Downgrade", action=action, version="3.4")
+            assert ("does not respond" if kind == OURS else "invalid downgrade target version") in refusal.details
+        cluster.close()
+
+
 @pytest.mark.skipif("3.7" not in NEWER, reason="there is no genuine 3.7")
 @pytest.mark.parametrize("old", [GO, "3.5"])
 def test_members_follow_from_the_oldest_to_the_newest(cluster_with, old):

@@ -11,6 +11,12 @@ struct VersionModel {
     struct State: Equatable {
         var version: ClusterVersion?
         var target: ClusterVersion?
+
+        /// A rise from 3.4 ends a downgrade to it.
+        mutating func set(_ new: ClusterVersion?) {
+            if version?.minor == 4, target == version, new?.minor ?? 0 > 4 { target = nil }
+            version = new
+        }
     }
 
     /// After each entry, by index from 0 on.
@@ -29,7 +35,7 @@ struct VersionModel {
         guard let request = try? RaftRequestView(bytes) else {
             guard let request = try? StoreV2Request(decoding: bytes) else { return }
             let path = KeyValueModel.text(request.path)
-            if path == "/0/version" { state.version = ClusterVersion(KeyValueModel.text(request.value)) }
+            if path == "/0/version" { state.set(ClusterVersion(KeyValueModel.text(request.value))) }
             if path.hasPrefix("/0/members/"), let downgrade = DowngradeState(inAttributes: request.value) {
                 state.target = downgrade.target
             }
@@ -37,7 +43,7 @@ struct VersionModel {
         }
         if request.kind == .clusterVersionSet {
             let set = try? Membershippb_ClusterVersionSetRequest(serializedBytes: Array(request.request))
-            state.version = ClusterVersion(set?.ver ?? "")
+            state.set(ClusterVersion(set?.ver ?? ""))
         } else if request.kind == .downgradeInfoSet {
             let set = try? Membershippb_DowngradeInfoSetRequest(serializedBytes: Array(request.request))
             state.target = ClusterVersion(set?.ver ?? "")

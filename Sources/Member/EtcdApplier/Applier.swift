@@ -133,9 +133,7 @@ package final class Applier {
         if let text = try backend.get(.meta, MetaKey.storageVersion) {
             storageVersion = ClusterVersion(String(decoding: text, as: UTF8.self))
         }
-        if let state = try backend.get(.cluster, Self.downgradeKey).flatMap({ DowngradeState($0) }) {
-            self.cluster.downgradeTarget = state.target
-        }
+        self.cluster.downgradeTarget = try Self.storedDowngradeTarget(backend)
     }
 
     /// The cluster's version in `backend`, which may come from entries after the newest snapshot.

@@ -82,7 +82,7 @@ extension Applier {
     /// Returns the response for the client that asked for the downgrade.
     private func setDowngrade(_ state: DowngradeState, _ entry: Entry) -> [UInt8] {
         cluster.downgradeTarget = state.target
-        if isNew(entry) { backend.put(.cluster, Self.downgradeKey, state.encoded) }
+        if isNew(entry) { saveDowngrade() }
         var response = Etcdserverpb_DowngradeResponse()
         response.header = Etcdserverpb_ResponseHeader(header())
         response.version = cluster.version?.series ?? ""
@@ -91,12 +91,41 @@ extension Applier {
 
     private func setVersion(_ version: ClusterVersion, _ entry: Entry) {
         if let previous = cluster.version, version < previous { snapshotAwaitedAt = entry.index }
+        let wasGoingBack = cluster.downgradeTarget == .oldestTarget
+        // This member may have missed the cancellation while etcd 3.4 ran on its directory.
+        if staysAtOldestTarget, version > .oldestTarget { cluster.downgradeTarget = nil }
         cluster.version = version
         Cluster.record(version, in: keyTree)
         guard isNew(entry) else { return }
+        if wasGoingBack { saveDowngrade() }
         correctStoredMembers()
         backend.put(.cluster, Self.versionKey, Array(version.description.utf8))
         if version >= .storageVersions && version > storageVersion ?? .minimum { setStorageVersion(version) }
+    }
+
+    private var staysAtOldestTarget: Bool {
+        cluster.downgradeTarget == .oldestTarget && cluster.version == .oldestTarget
+    }
+
+    /// etcd 3.4 never ends a downgrade, and 3.5 does not start on a file that has one to 3.4. So once that version is
+    /// reached, the downgrade moves to a key that etcd ignores.
+    private func saveDowngrade() {
+        let state = DowngradeState(target: staysAtOldestTarget ? nil : cluster.downgradeTarget)
+        backend.put(.cluster, Self.downgradeKey, state.encoded)
+        if staysAtOldestTarget {
+            backend.put(.cluster, Self.downgradedKey, Array(ClusterVersion.oldestTarget.description.utf8))
+        } else {
+            backend.delete(.cluster, Self.downgradedKey)
+        }
+    }
+
+    /// The target of the downgrade that `backend` records.
+    static func storedDowngradeTarget(_ backend: Backend) throws(BackendError) -> ClusterVersion? {
+        // etcd leaves the key alone when it raises the version.
+        if try backend.get(.cluster, downgradedKey) != nil, try storedVersion(backend) == .oldestTarget {
+            return .oldestTarget
+        }
+        return try backend.get(.cluster, downgradeKey).flatMap { DowngradeState($0) }?.target
     }
 
     /// Asks for a snapshot that includes `entry` when members may join that cannot read every entry in the log.
@@ -105,7 +134,8 @@ extension Applier {
     }
 
     package static let versionKey = Array("clusterVersion".utf8)
-    static let downgradeKey = Array("downgrade".utf8)
+    private static let downgradeKey = Array("downgrade".utf8)
+    private static let downgradedKey = Array("downgradedTo".utf8)
 
     /// Whether a snapshot is needed: the log holds entries that members of the cluster's version may not know, or the
     /// backend's storage version is above the cluster's version.

@@ -17,6 +17,8 @@ struct DowngradeCall {
         case new
         /// The checks need the version and the downgrade target that all members agree on.
         case caughtUp(EtcdError?)
+        /// Whether a member reads the v2 request that sets the version to 3.4.
+        indirect case heard(from: Member, Errand.Outcome, unasked: [Member])
         case applied(Applier.Reply)
     }
 
@@ -30,13 +32,14 @@ struct DowngradeCall {
             switch state {
             // The core times the read out, with the errors that a client's would get.
             case .new: context.add(.read(deadline: .max) { next(.caughtUp($0)) })
-            case .caughtUp(nil):
-                let core = context.core
-                let target = try checkedTarget(core)
-                if case .validate = action { return context.answer(reply, .success(Self.validResponse(core))) }
-                if let refusal { throw refusal }
-                let id = core.nextRequestID()
-                context.add(.propose(core.downgradeEntry(target, id: id, own), id: id) { next(.applied($0)) })
+            case .caughtUp(nil): try proceed(unasked: context.core.otherMembers, own, refusal, &context)
+            case .heard(_, .readsStoreV2(true), let unasked): try proceed(unasked: unasked, own, refusal, &context)
+            case .heard(_, .readsStoreV2(false), _): throw .invalidDowngradeTargetVersion
+            case .heard(let member, _, _):
+                throw EtcdError(
+                    .failedPrecondition,
+                    "etcdserver: the member \(Identity.text(member.id)) does not respond; a downgrade to 3.4 needs all members"
+                )
             case .applied(.message(let response)): context.answer(reply, .success(response))
             case .caughtUp(let error?), .applied(.failure(let error)): throw error
             case .applied(.chunked), .applied(.whenCompacted), .applied(.storeV2): throw .answerOfAnotherKind
@@ -44,6 +47,25 @@ struct DowngradeCall {
         } catch {
             context.answer(reply, .failure(error))
         }
+    }
+
+    /// Members of etcd 3.6 and later cannot follow to 3.4, so for that target each member is asked first.
+    private func proceed(
+        unasked: [Member], _ own: PublishedAttributes, _ refusal: EtcdError?, _ context: inout LoopContext
+    ) throws(EtcdError) {
+        let core = context.core
+        let target = try checkedTarget(core)
+        if target == .oldestTarget, let member = unasked.first {
+            let rest = Array(unasked.dropFirst())
+            return context.add(
+                .ask(member, .readsStoreV2, timeout: StoreV2Readers.timeout) {
+                    next(.heard(from: member, $0, unasked: rest))
+                })
+        }
+        if case .validate = action { return context.answer(reply, .success(Self.validResponse(core))) }
+        if let refusal { throw refusal }
+        let id = core.nextRequestID()
+        context.add(.propose(core.downgradeEntry(target, id: id, own), id: id) { next(.applied($0)) })
     }
 
     private func next(_ state: State) -> LoopAction {
