@@ -293,3 +293,15 @@ def test_a_directory_that_is_put_in_place_of_a_running_members_is_left_alone(clu
         wait_until(lambda member=member: "goes on with the open file" in member.log(), f"{member} to notice")
         assert member.get("k20").startswith(MARK.decode())
         assert not (member.data_dir / "member/repair").exists()
+
+
+def test_a_member_that_cannot_connect_to_the_others_says_that_it_is_not_compared(cluster_with, monkeypatch):
+    """They still reach it, so it follows and serves."""
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    member = cluster.followers()[0]
+    member.stop()
+    refusing = ["strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "-etrace=connect", "-einject=connect:error=EACCES"]
+    monkeypatch.setattr(member, "command", lambda usual=member.command: [*refusing, *usual()])
+    member.start()
+    wait_until(lambda: "its store is not compared" in member.log(), "the warning")
+    assert not any("its store is not compared" in other.log() for other in cluster.members if other is not member)

@@ -240,6 +240,18 @@ groups:
           summary: A member of etcd had other keys than the majority.
           description: '{{ $labels.instance }} was outvoted. Keep its damaged file and its log.'
 
+      # Beside upstream members alone no comparison is decided, and then none agrees anywhere in the job.
+      - alert: etcdMemberNotCompared
+        expr: |
+          sum without (result) (increase(swift_etcd_hash_comparisons_total{job=~".*etcd.*", result="undecided"}[5m])) > 0
+          unless on (job, instance) increase(swift_etcd_hash_comparisons_total{result="agreed"}[5m]) > 0
+          and on (job) increase(swift_etcd_hash_comparisons_total{result="agreed"}[5m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A member of etcd cannot compare its store with the others.
+          description: '{{ $labels.instance }} would serve a store that differs. Run etcdctl doctor.'
+
       - alert: etcdDamagedFilesKept
         expr: swift_etcd_damaged_files{job=~".*etcd.*"} > 0
         for: 1h

@@ -364,6 +364,24 @@ tests:
               description: 'a:2379 was outvoted. Keep its damaged file and its log.'
   - interval: 1m
     input_series:
+      - {series: 'swift_etcd_hash_comparisons_total{job="etcd", instance="a:2379", result="undecided"}', values: '0x9 0+30x20'}
+      - {series: 'swift_etcd_hash_comparisons_total{job="etcd", instance="a:2379", result="agreed"}', values: '0+30x9 270x20'}
+      - {series: 'swift_etcd_hash_comparisons_total{job="etcd", instance="b:2379", result="undecided"}', values: '0+1x30'}
+      - {series: 'swift_etcd_hash_comparisons_total{job="etcd", instance="b:2379", result="agreed"}', values: '0+30x30'}
+      - {series: 'swift_etcd_hash_comparisons_total{job="etcd-mixed", instance="c:2379", result="undecided"}', values: '0+30x30'}
+      - {series: 'swift_etcd_hash_comparisons_total{job="etcd-mixed", instance="c:2379", result="agreed"}', values: '0x30'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: etcdMemberNotCompared
+      - eval_time: 20m
+        alertname: etcdMemberNotCompared
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'A member of etcd cannot compare its store with the others.'
+              description: 'a:2379 would serve a store that differs. Run etcdctl doctor.'
+  - interval: 1m
+    input_series:
       - {series: 'swift_etcd_damaged_files{job="etcd", instance="a:2379"}', values: '2x90'}
     alert_rule_test:
       - eval_time: 30m

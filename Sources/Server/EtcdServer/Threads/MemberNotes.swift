@@ -67,6 +67,15 @@ extension MemberThread {
         }
     }
 
+    /// Raft goes on over the connections that the others open, but comparisons need this member's own.
+    private func warnIfCutOff() {
+        guard core.leader != 0, running.peers.statuses.values.allSatisfy({ $0.streamsIn == 0 }) else { return }
+        running.peers.warn(
+            "this member cannot connect to any other, so its store is not compared and may differ from theirs",
+            about: "",
+            ["advice": "check its name servers and the way to the peer URLs; `etcdctl doctor` compares the members"])
+    }
+
     private func log(_ note: Integrity.Note) {
         switch note {
         case .check(let note):
@@ -74,7 +83,8 @@ extension MemberThread {
                 .write(note)
         case .compared(let verdict, let revision, let differing):
             running.repairs.count(verdict)
-            guard verdict == .undecided, !differing.isEmpty else { return }
+            guard verdict == .undecided else { return }
+            guard !differing.isEmpty else { return warnIfCutOff() }
             running.peers.warn(
                 "this member's store differs from that of other members, and no majority shows which are right",
                 about: "",
