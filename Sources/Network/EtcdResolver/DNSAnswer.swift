@@ -129,11 +129,12 @@ package enum DNSAnswer {
         return records
     }
 
-    /// Whether a name has only characters of host names (RFC 1123, and underscores), because it becomes part of a URL
+    /// Whether a name is one of a host (RFC 1123, and underscores), because it becomes part of a URL
     /// in the text of an initial cluster. The empty name means that there is no such service (RFC 2782).
     static func isHost(_ name: String) -> Bool {
         let taken = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.".utf8)
         return name.utf8.allSatisfy(taken.contains)
+            && name.split(separator: ".").allSatisfy { $0.first != "-" && $0.last != "-" }
     }
 
     private struct Reader {

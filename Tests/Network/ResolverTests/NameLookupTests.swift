@@ -62,7 +62,7 @@ private let failures: [Conduct] = [.silent, .lame, .garbled, .code(1), .code(2),
         ("db", "search 1 2 3 4 5 6 7", "db.1 db.2 db.3 db.4 db.5 db.6 db.7 db"),
         ("db", "search a..b \(String(repeating: "x", count: 64)) c", "db.c db"),
         ("db", "", "db.own.test db"),
-        ("no host", "", ""),
+        ("no host", "", ""), ("-db.a", "", ""), ("db-.a", "", ""),
     ])
     func wholeNamesAreTriedInGosOrder(name: String, resolvConf: String, tried: String) {
         let (found, asked) = lookUp(name, resolvConf, hostName: "m.own.test") { _, _ in .noSuchName }

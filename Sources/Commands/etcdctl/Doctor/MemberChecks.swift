@@ -276,7 +276,10 @@ extension Examination {
         }
         let groups = Dictionary(grouping: versions, by: \.value).sorted { $0.key < $1.key }
         let agreed = reliable ?? metrics.compactMap(\.clusterVersion).max()
-        let joining = agreed.map { " The cluster version is \($0.series), so no etcd older than that can join." } ?? ""
+        let joining =
+            agreed.map {
+                " The cluster version is \($0.series), so no etcd older than that can join; etcd supports at most one version newer."
+            } ?? ""
         let list = groups.map { "\($0.key) (\(Self.names($0.value.map(\.member))))" }.joined(separator: ", ")
         let running =
             groups.count > 1
