@@ -207,6 +207,33 @@ def test_a_maximum_below_the_clusters_version_does_not_make_etcd_lower_it(cluste
         assert json.load(response)["etcdserver"] == "3.5.0"
 
 
+def test_a_joiner_names_no_maximum_before_it_knows_the_clusters_version(cluster_with):
+    """A leader of etcd 3.5 would lower the version to it. Here the joiner learns nothing for lack of a quorum."""
+    cluster = cluster_with("3.5", "3.5", "3.5")
+    wait_version(cluster, "3.5.0")
+    away = cluster.members[1:]
+    joiner = cluster.add(OURS, start=False)
+    joiner.options["max-cluster-version"] = "3.4"
+    for member in away:
+        member.stop()
+    wait_until(lambda: not cluster.members[0].ask("Maintenance.Status").leader, "the loss of the leader")
+    joiner.launch()
+
+    def told() -> str | int | None:
+        try:
+            with urllib.request.urlopen(f"{joiner.peer_url}/version", timeout=10) as response:
+                return json.load(response)["etcdserver"]
+        except OSError as error:
+            return getattr(error, "code", None)
+
+    assert wait_until(told, "the peer port") == 503
+    for member in away:
+        member.launch()
+    cluster.wait_healthy()
+    assert told() == "3.5.0"
+    wait_version(cluster, "3.5.0")
+
+
 def test_one_of_four_may_be_down_when_a_fifth_is_added(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS, OURS)
     wait_connected(cluster)

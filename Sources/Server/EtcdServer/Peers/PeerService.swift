@@ -64,11 +64,14 @@ final class PeerService: Sendable {
         if refuseAllBut(["GET", "HEAD"], call) { return }
         member.ask(
             .overview { overview in
+                guard let versions = overview.versionsForPeers else {
+                    return call.respond(PeerResponse(status: 503, text: "this member has not joined its cluster yet\n"))
+                }
                 call.respond(
                     PeerResponse(
                         status: 200,
                         headers: [("content-type", "application/json"), ("server", PeerQueries.Versions.ownProduct)],
-                        body: overview.versionsForPeers))
+                        body: versions))
             })
     }
 

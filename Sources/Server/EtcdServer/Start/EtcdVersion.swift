@@ -16,9 +16,13 @@ extension MemberOverview {
 
     /// The same on the peer ports. Every leader, etcd's too, takes the lowest server version there for the cluster's. etcd's would
     /// also lower that.
-    var versionsForPeers: [UInt8] {
+    ///
+    /// So a member that holds the version has no response until it has applied its own addition. Before, it may know only an
+    /// earlier version of the cluster, and afterwards none is decided without it.
+    var versionsForPeers: [UInt8]? {
         let held = max(maximumClusterVersion, cluster.version ?? maximumClusterVersion)
-        return held < .server ? versions(server: held.description) : versions
+        guard held < .server else { return versions }
+        return cluster.members[header.memberID] == nil ? nil : versions(server: held.description)
     }
 
     private func versions(server: String) -> [UInt8] {
