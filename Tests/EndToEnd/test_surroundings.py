@@ -38,7 +38,7 @@ TOOLS = Path(settings.UNDER_TEST).parent
     ("a search domain that is silent", "peer"),
     ("an indented search line", "peer"),
     ("a pod behind a dead name server", "peer.test"),
-    ("a pod joins beside a name that hangs", "peer.test"),
+    ("a pod joins beside a name that hangs", "peer.test"), ("a unique local address without a reverse name", "*.peers.test"),
     pytest.param("pods behind a dead name server", "peer.test", marks=pytest.mark.soak),
 ])
 def test_peers_find_each_other_by_names(directory, case, name):

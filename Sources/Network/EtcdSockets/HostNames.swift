@@ -51,19 +51,18 @@ public final class HostNames: @unchecked Sendable {
 
     /// The same for one who has no other host to turn to. The connect timeout begins after the lookup, which takes as long where
     /// the first name server is dead. Connections take turns among the addresses, since one may accept and never respond,
-    /// unless the caller knows a `healthy` one.
+    /// unless the caller knows a `healthy` one or does not want that.
     package func connectAfterLookup(
-        _ bootstrap: ClientBootstrap, host: String, port: Int, healthy: SocketAddress? = nil
+        _ bootstrap: ClientBootstrap, host: String, port: Int, healthy: SocketAddress? = nil, takesTurns: Bool = true
     ) -> EventLoopFuture<any Channel> {
         loop.preconditionInEventLoop()
         if let address = try? SocketAddress(ipAddress: host, port: port) { return bootstrap.connect(to: address) }
         return addresses(of: host, port).assumeIsolated().flatMap { [self] found in
             let name = Name(host: host, port: port)
             let first = found.firstIndex { $0 == healthy } ?? turns[name, default: 0] % max(1, found.count)
-            turns[name] = first + 1
+            if takesTurns { turns[name] = first + 1 }
             let ordered = Array(found[first...] + found[..<first])
-            let answer = Answer(
-                addresses: loop.makeSucceededFuture(ordered), preferred: ordered.first?.protocol ?? .inet6)
+            let answer = Answer(addresses: loop.makeSucceededFuture(ordered))
             return bootstrap.resolver(answer).connect(host: host, port: port)
         }.nonisolated()
     }
@@ -119,14 +118,13 @@ public final class HostNames: @unchecked Sendable {
 /// Supplies NIO with the addresses for one connection.
 private struct Answer: Resolver, Sendable {
     let addresses: EventLoopFuture<[SocketAddress]>
-    /// The family that is given for the AAAA query, which NIO tries first.
-    var preferred = NIOBSDSocket.ProtocolFamily.inet6
 
     func initiateAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { only(preferred: false) }
     func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { only(preferred: true) }
     func cancelQueries() {}
 
+    /// NIO first tries what it gets for the AAAA query. As in Go, that is the family of the first address.
     private func only(preferred isPreferred: Bool) -> EventLoopFuture<[SocketAddress]> {
-        addresses.map { $0.filter { ($0.protocol == preferred) == isPreferred } }
+        addresses.map { found in found.filter { ($0.protocol == found.first?.protocol) == isPreferred } }
     }
 }

@@ -104,7 +104,8 @@ package struct Dialer {
             return loop.makeFailedFuture(error)
         }
         guard awaitsLookup else { return names.connect(bootstrap, host: host, port: port) }
-        return names.connectAfterLookup(bootstrap, host: host, port: port)
+        // A peer checks the source address against the certificate, and another family has another.
+        return names.connectAfterLookup(bootstrap, host: host, port: port, takesTurns: false)
     }
 
     /// Whether `error` says that nothing listens at any address of the host.

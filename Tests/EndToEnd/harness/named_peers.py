@@ -16,7 +16,7 @@ from pathlib import Path
 from domain import CLIENT_PORTS, PEER_PORTS, encoded, is_healthy
 
 CASE, DIRECTORY, BINARY, HOST, CERTIFICATE, KEY, AUTHORITY = sys.argv[1:]
-ADDRESS, POINTER = 1, 12
+ADDRESS, POINTER, ADDRESS_6 = 1, 12, 28
 # Nothing listens at the first address, and the first name of the second is not in the certificate.
 HOSTS = f"127.0.0.9 {HOST}\n127.0.0.1 localhost\n127.0.0.1 {HOST}\n" if "hosts file" in CASE else ""
 if CASE == "a final dot in the hosts file":
@@ -61,6 +61,8 @@ class NameServer(socketserver.BaseRequestHandler):
                 socket.sendto(head + query[12:end], self.client_address)
             return
         known = {ADDRESS: [bytes([127, 0, 0, 1])], POINTER: [encoded("m.clients.test"), encoded(HOST)]}
+        if CASE == "a unique local address without a reverse name":
+            known = {} if b"ip6" in query else known | {ADDRESS_6: [bytes([0xFD, *[0] * 14, 1])]}
         records = [] if HOSTS or "library" in CASE else known.get(kind, [])
         if "knows better" in CASE and kind == ADDRESS:
             records = [bytes([127, 0, 0, 9])]
@@ -91,6 +93,9 @@ def main() -> int:
         return exit_code([pod(directory, 0, [HOST], 1), pod(directory, 1, [HOST, HOST, "hangs.test"], 0)], seconds=120)
     listening = "https://127.0.0.1"
     peers = [f"https://{HOST}{'.' * ('knows better' in CASE or 'beside etcd' in CASE)}:{port}" for port in PEER_PORTS]
+    if "unique local" in CASE:
+        subprocess.run(["ip", "address", "add", "fd00::1/64", "dev", "lo", "nodad"], check=True)
+        listening = "https://[::]"
     if "link-local" in CASE:
         subprocess.run(["ip", "address", "add", "fe80::1/64", "dev", "lo", "nodad"], check=True)
         listening = "https://[::]" if HOSTS else "http://[::]"

@@ -1,5 +1,6 @@
 import EtcdConfiguration
 import EtcdDataDirectory
+import EtcdDisk
 import EtcdMemberCore
 import EtcdMembership
 import EtcdTLS
@@ -32,8 +33,9 @@ struct MemberTLS: Sendable {
                 // The other members' certificates are self-signed, too.
                 peer.skipsVerification = isMade
             }
-            if peer.trustedCAFile.isEmpty {
-                // Members that were found through a domain's DNS records have certificates for the domain.
+            if peer.trustedCAFile.isEmpty, !DataDirectory.exists(configuration, on: POSIXDisk()) {
+                // Members that are found through a domain's DNS records must have certificates for the domain. Later
+                // starts know them from the log, and check their own names, as in etcd.
                 peer.serverName = configuration.discovery.srvDomain
             }
             peer.checksAddress = !configuration.peerTLS.skipsClientSANVerification

@@ -16,7 +16,7 @@ enum ServiceRecordLookup {
             guard let url = try? ServiceURL(parsing: text), url.scheme == .http || url.scheme == .https else {
                 continue
             }
-            guard let address = await HostResolver.address(of: url.host) else {
+            guard let address = await Self.address(of: url.host) else {
                 throw StartError("lookup \(url.host): no such host")
             }
             own["\(address):\(url.port)"] = url.scheme.rawValue
@@ -28,7 +28,7 @@ enum ServiceRecordLookup {
             do {
                 var part = ServiceDiscovery.Found(scheme: query.scheme, records: [])
                 for record in try await ServiceRecord.records(of: query.name) where !record.target.isEmpty {
-                    guard let address = await HostResolver.address(of: record.target) else {
+                    guard let address = await Self.address(of: record.target) else {
                         logger.warning(
                             "failed to resolve the target of an SRV record",
                             metadata: ["service": .string(query.name), "target": .string(record.target)])
@@ -53,5 +53,10 @@ enum ServiceRecordLookup {
             throw StartError((problems + notes).joined(separator: "; "))
         }
         return text
+    }
+
+    /// As in etcd, a host with addresses of both families is known by its IPv4 address here.
+    private static func address(of name: String) async -> String? {
+        try? await NameService.result { try NameService.listeningAddress(of: name) }.description
     }
 }
