@@ -473,10 +473,7 @@ let commandsTargets = group(
         library("EtcdCommandLine", ["CEtcdShims", "EtcdFlags", "EtcdGoText"]),
         library(
             "EtcdGateway",
-            [
-                "CEtcdShims", "EtcdCommandLine", "EtcdResolver", "EtcdSockets", "EtcdThreads", "EtcdTLS", log,
-                .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
-            ] + nio),
+            ["CEtcdShims", "EtcdCommandLine", "EtcdResolver", "EtcdSockets", "EtcdThreads", log] + nio),
         library("EtcdResponseCache", ["EtcdInvariants", "EtcdMessages", "EtcdWatch", "EtcdWireFormat"]),
         library(
             "EtcdProxy",

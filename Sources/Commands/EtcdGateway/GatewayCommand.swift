@@ -18,9 +18,9 @@ package enum GatewayCommand {
     private static let service = Flag(
         "discovery-srv-name", nil, "", "suffix of the SRV service name, to select a cluster")
     private static let isTrusting = Flag(
-        "insecure-discovery", nil, false, "accept discovered endpoints without verifying their certificates")
+        "insecure-discovery", nil, false, "also accept discovered endpoints without TLS")
     private static let authorities = Flag(
-        "trusted-ca-file", nil, "", "CA file for verifying discovered endpoints")
+        "trusted-ca-file", nil, "", "no effect, as in etcd: clients verify the members' certificates")
     private static let endpoints = Flag("endpoints", nil, ["127.0.0.1:2379"], "comma-separated member endpoints")
     private static let retryDelay = Flag(
         "retry-delay", nil, Duration.seconds(60),
@@ -61,8 +61,7 @@ package enum GatewayCommand {
         var found: [GatewayEndpoint] = []
         if !invocation[domain].isEmpty {
             found = try await DiscoveredEndpoints.find(
-                invocation[domain], service: invocation[service], authorities: invocation[authorities],
-                isTrusting: invocation[isTrusting], logger)
+                invocation[domain], service: invocation[service], isTrusting: invocation[isTrusting], logger)
         }
         if found.isEmpty { found = try invocation[endpoints].map(endpoint) }
         let listening = invocation[listenAddress]

@@ -110,7 +110,8 @@ def found_by_client(tls: list[str]) -> str:
 
 def found_by_gateway(tls: list[str]) -> str:
     """What etcdctl reads through our gateway, in GATEWAY, that was told the domain only."""
-    flags = ["--discovery-srv-name", SUFFIX, "--trusted-ca-file", tls[2]] if tls else ["--insecure-discovery"]
+    # As etcd's, it needs no CA.
+    flags = ["--discovery-srv-name", SUFFIX] if tls else ["--insecure-discovery"]
     # If the records led nowhere, this would.
     nowhere = "--endpoints=127.0.0.1:1"
     gateway = subprocess.Popen(
