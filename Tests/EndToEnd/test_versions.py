@@ -188,6 +188,21 @@ def test_one_members_setting_keeps_the_way_back_open(cluster_with, old):
     load.check_everywhere()
 
 
+@pytest.mark.parametrize("old", [GO, "3.5", *(kind for kind in NEWER if kind != "3.7")])
+def test_etcd_joins_a_young_cluster_after_its_downgrade(cluster_with, old):
+    """The log still begins with the entry that set 3.7."""
+    cluster = cluster_with(OURS, OURS, OURS)
+    wait_version(cluster, "3.7.0")
+    holder = cluster.followers()[0]
+    holder.options["max-cluster-version"] = old
+    cluster.exchange(holder, OURS)
+    holder.put("a", "1")
+    holder.ask("Maintenance.Downgrade", action="ENABLE", version=old)
+    wait_until(lambda: all("ready to downgrade" in member.log() for member in cluster.members), "the downgrade")
+    holder.ask("Maintenance.Downgrade", action="CANCEL")
+    assert cluster.add(old).get("a") == "1"
+
+
 def test_a_maximum_below_the_clusters_version_is_reported(cluster_with):
     cluster = cluster_with(OURS)
     (member,) = cluster.members

@@ -90,7 +90,10 @@ extension Applier {
     }
 
     private func setVersion(_ version: ClusterVersion, _ entry: Entry) {
-        if let previous = cluster.version, version < previous { snapshotAwaitedAt = entry.index }
+        if let previous = cluster.version, version < previous {
+            clusterForms.noteLowering(at: entry.index)
+            snapshotAwaitedAt = entry.index
+        }
         let wasGoingBack = cluster.downgradeTarget == .oldestTarget
         // This member may have missed the cancellation while etcd 3.4 ran on its directory.
         if staysAtOldestTarget, version > .oldestTarget { cluster.downgradeTarget = nil }

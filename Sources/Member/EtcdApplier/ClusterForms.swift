@@ -18,6 +18,10 @@ package struct ClusterForms: Sendable {
         if form == .storeV2 { lastStoreV2 = index } else { lastOwn = index }
     }
 
+    /// Records that the entry at `index` has lowered the cluster's version. Members of the new one exit at the entry
+    /// that had raised it.
+    mutating func noteLowering(at index: UInt64) { lastUnreadable = max(lastUnreadable, index) }
+
     /// Prepares for joining members that read only the form for `version`.
     /// - Returns: Whether the log has further entries that they cannot read.
     mutating func leaveBehind(for version: ClusterVersion?) -> Bool {

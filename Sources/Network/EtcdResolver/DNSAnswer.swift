@@ -181,7 +181,10 @@ package enum DNSAnswer {
                 guard length & 0xc0 == 0, place + 1 + length <= bytes.count, total <= DNSAnswer.maximumName else {
                     throw Malformed(description: "a name is malformed")
                 }
-                labels.append(String(decoding: bytes[place + 1..<place + 1 + length], as: UTF8.self))
+                let label = bytes[place + 1..<place + 1 + length]
+                // It would read as two labels, and so as a name of another zone.
+                guard !label.contains(UInt8(ascii: ".")) else { throw Malformed(description: "a label has a dot") }
+                labels.append(String(decoding: label, as: UTF8.self))
                 place += length + 1
             }
         }

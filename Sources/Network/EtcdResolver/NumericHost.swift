@@ -44,9 +44,14 @@ package struct NumericHost: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// The zone only says how to get there: a connection's source has none, and the system writes it as a number.
-    package static func == (left: Self, right: Self) -> Bool { left.bytes == right.bytes }
+    package static func == (left: Self, right: Self) -> Bool { left.unmapped == right.unmapped }
 
-    package func hash(into hasher: inout Hasher) { hasher.combine(bytes) }
+    package func hash(into hasher: inout Hasher) { hasher.combine(unmapped) }
+
+    /// As in Go, `::ffff:10.0.0.1` is the host `10.0.0.1`.
+    private var unmapped: [UInt8] {
+        bytes.starts(with: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff]) ? Array(bytes.suffix(4)) : bytes
+    }
 
     package var description: String {
         var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))

@@ -198,3 +198,21 @@ private let failures: [Conduct] = [.silent, .lame, .garbled, .code(1), .code(2),
         #expect(AddressOrder.sorted(addresses) { _ in NumericHost("10.0.0.1") } == addresses)
     }
 }
+
+/// A peer's certificate is checked against these names and addresses.
+@Suite struct PeerNameTests {
+    @Test(
+        arguments: [
+            (["a", "test"], ["a.test"]), (["-a", "test"], []), (["a-", "test"], []), (["a.test"], nil),
+        ] as [([String], [String]?)])
+    func reverseNamesAreThoseThatGoTakes(labels: [String], expected: [String]?) {
+        let name: [UInt8] = labels.flatMap { [UInt8($0.utf8.count)] + Array($0.utf8) } + [0]
+        let head: [UInt8] = [0, 7, 0x81, 0x80, 0, 0, 0, 1, 0, 0, 0, 0]
+        let record: [UInt8] = [0, 0, 12, 0, 1, 0, 0, 0, 5, 0, UInt8(name.count)]
+        #expect((try? DNSAnswer.pointers(in: head + record + name)) == expected)
+    }
+
+    @Test func aMappedAddressIsItsIPv4Address() {
+        #expect(Set(["10.0.0.1", "::ffff:10.0.0.1", "::10.0.0.1"].compactMap { NumericHost($0) }).count == 2)
+    }
+}
