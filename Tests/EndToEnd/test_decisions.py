@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import settings
+from harness import metrics, settings
 from harness.api import Client, Failure
 from harness.cluster import OURS
 from harness.member import clean_environment
@@ -683,6 +683,41 @@ def test_a_delete_that_only_a_forced_member_of_etcd_has_is_not_undone(cluster_wi
     member.launch()
     wait_until(lambda: WAITS in member.log() or REPAIRED in member.log(), "the comparison")
     assert_waits(member, state="undecided")
+
+
+def test_a_history_that_has_outlasted_its_log_stops_nobody(cluster_with):
+    """Back under etcd, all members are restored by replacing only the folders that etcd knows."""
+    cluster = cluster_with("3.5", "3.5", "3.5", snapshot_count=20)
+
+    def exchange_all(kind: str) -> None:
+        for member in cluster.members:
+            member.options.pop("max-cluster-version", None)
+            member.options |= {"max-cluster-version": "3.5"} if kind == OURS else {}
+            cluster.exchange(member, kind)
+            cluster.move_leader(member)
+            member.put("exchanged", member.name)
+        if kind == OURS:
+            for member in cluster.members:
+                wait_until(lambda: WAITS in member.log() or agreements(member), f"{member} to compare")
+                assert WAITS not in member.log()
+
+    def agreements(member) -> float:
+        return metrics.scrape(f"http://{member.endpoint}")["swift_etcd_hash_comparisons_total"].value(result="agreed")
+
+    exchange_all(OURS)
+    exchange_all("3.5")
+    cluster.kill_all()
+    backup = shutil.copy(database(cluster.members[0]), cluster.directory)
+    for member in cluster.members:
+        earlier = member.data_dir.rename(member.directory / "earlier") / "member"
+        restore(backup, member)
+        for name in ("history", "checksums", "incarnation"):
+            shutil.copy(earlier / name, member.data_dir / "member")
+    cluster.start()
+    for _ in range(30):
+        cluster.leader().put("restored")
+    exchange_all(OURS)
+    cluster.assert_equal_hashes()
 
 
 def test_etcdctl_writes_through_a_proxy_that_also_leads_to_a_member_under_repair(cluster_with, proxy_to):

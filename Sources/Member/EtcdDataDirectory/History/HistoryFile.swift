@@ -307,14 +307,18 @@ package struct HistoryFile: Sendable {
 
     private func continuing(_ stored: HistoryRecord, _ log: RestoredLog) -> HistoryRecord {
         var record = stored
+        // The file has outlasted its log, as when etcd's folders were restored beside it. It then tells as much as none.
+        if !record.lineage.admits(term: log.snapshot.metadata.term, at: log.snapshot.metadata.index) {
+            record.lineage = Lineage(origin: nil)
+        }
         // The file is written before each snapshot and after each forcing. Release 0.1.0 does neither, and leaves `db` its checksums.
-        let seen = stored.lineage.through
+        let (seen, forcing) = (record.lineage.through, record.lineage.forcing)
         if log.snapshot.metadata.index > seen || log.entries.contains(where: { $0.index > seen && $0.isForced }) {
             record.isUnrecorded = true
         }
         if record.lineage.origin == nil, let earlier = entriesFromBeginning(of: log) {
             record.lineage = Lineage(origin: Lineage.empty)
-            record.lineage.forcing = stored.lineage.forcing
+            record.lineage.forcing = forcing
             for entry in earlier { record.lineage.note(entry) }
         }
         // A leader's snapshot may have come since the record was written.

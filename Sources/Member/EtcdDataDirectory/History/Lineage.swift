@@ -210,6 +210,12 @@ package struct Lineage: Codable, Equatable, Sendable {
         return forks(from: other)
     }
 
+    /// Whether a log with this history can have `term` at `index`.
+    package func admits(term: UInt64, at index: UInt64) -> Bool {
+        index == 0
+            || !terms.contains { $0.first <= index && $0.number > term || $0.last >= index && $0.number < term }
+    }
+
     /// A member that joins has none yet.
     package var knownOrigin: UInt64? { isOriginChosen || through == 0 && origin == Self.empty ? nil : origin }
 
