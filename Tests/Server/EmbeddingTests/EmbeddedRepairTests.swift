@@ -18,8 +18,10 @@ extension EmbeddingTests {
         }
         defer { for one in configurations { try? FileManager.default.removeItem(atPath: one.dataDirectory) } }
         try await running(configurations) { members in
-            try await members[0].client.put("greeting", "hello")
-            for member in members { _ = try await member.client.get("greeting") }
+            while (try? await members[0].client.put("greeting", "hello")) == nil {
+                try #require(!Task.isCancelled, "the cluster does not form")
+            }
+            for member in members { try await waitUntilServing(member) }
         }
         try await body(configurations)
     }
