@@ -135,7 +135,8 @@ def make_snapshot(ours: str, snapshot: Path, ports: str, megabytes: int, value: 
     records = megabytes * 1_000_000 // (value + OVERHEAD)
     keys, folder = records * 3 // 4, snapshot.with_name("fill")
     etcdctl = Path(ours).with_name("etcdctl")
-    with member(ours, folder, ports, "--unsafe-no-fsync") as server:
+    # etcd refuses the snapshot of a later cluster version than its own.
+    with member(ours, folder, ports, "--unsafe-no-fsync", "--max-cluster-version", "3.5") as server:
         puts = Puts(server.port, 1e9, os.urandom(value))
         puts.run(lambda number, _: number >= records, lambda number: b"/registry/fill/%08d" % (number * 7919 % keys))
         puts.close()
