@@ -77,7 +77,8 @@ extension MemberProcess {
         guard !catchUp.hasKeptLogForSnapshot else { return }
         for message in dispatch.messages where room(of: message.to) == 1 && core.isFedFromWAL(message.to) {
             world.recorder.check(
-                message.entries.allSatisfy(\.data.isEmpty),
+                message.type != .append
+                    || message.entries.allSatisfy { $0.data.isEmpty || $0.index >= core.log.firstIndex },
                 "m\(machine.number) sends a backlog to a member without room")
         }
     }

@@ -10,7 +10,8 @@ extension MemberProcess {
             start + machine.configuration.snapshotCount > commit,
             let log = try? WriteAheadLog.read(disk: machine.disk, directory: paths.wal).entries
         else { return }
-        // Only in its first term with a leader can no entry have been replaced.
+        // Only in its first term with a leader can no entry have been replaced, unless the cluster was forced.
+        guard core.history.record.lineage.forcing == nil else { return }
         world.recorder.check(
             log.count < start || log[Int(start) - 1].term != 2 || log.last?.term != 2,
             "m\(machine.number) has forgotten the entries before its snapshot \(start)")

@@ -8,7 +8,7 @@ import EtcdMessages
 /// What holds whatever an operator does, and however many histories that makes:
 ///
 /// - Nothing automatic takes the last copy of an acknowledged write out of its place.
-/// - No member applies the entries of another history to its store.
+/// - No member that has seen its whole history applies the entries of another to its store.
 /// - No member goes on serving what differs from its cluster, or with another lineage than its leader.
 /// - No member forgets entries of its history, unless it gets another store.
 ///
@@ -76,7 +76,8 @@ final class Ledger {
 
     /// `process` has just made `count` revisions. A put of another history could as well have been a deletion.
     func applied(_ count: Int, on process: MemberProcess) {
-        guard areLineagesTrue else { return }
+        // A gap can hide that a term had two leaders. The next comparison then shows it, as ``checkServing()`` demands.
+        guard areLineagesTrue, !process.core.history.record.lineage.hasGaps else { return }
         let first = process.core.applier.store.currentRevision - Int64(count) + 1
         var before = ""
         try? process.core.applier.backend.view().forEach(fromMain: first - 1) { revision, stored in
@@ -155,6 +156,8 @@ final class Ledger {
         for follower in serving {
             for leader in serving where leader.opened.memberID == follower.core.leader && leader.machine.isAtHome {
                 let (own, theirs) = (follower.core.history.record.lineage, leader.core.history.record.lineage)
+                // A leader fills its gaps by asking, and cannot ask a follower that runs at another's address.
+                guard follower.machine.isAtHome || !theirs.hasGaps else { continue }
                 let beginnings = [own, theirs].map { $0.at(min(own.through, theirs.through)).terms.map(\.first) }
                 guard follower.isPeer(of: leader), leader.isPeer(of: follower), beginnings[0] != beginnings[1] else {
                     continue
@@ -164,7 +167,7 @@ final class Ledger {
                 otherLineageSince[pair] = since
                 world.recorder.check(
                     world.simulator.now - since <= Self.maximumDifference,
-                    "m\(pair.one) keeps another lineage than its leader m\(pair.other)")
+                    "m\(pair.one) keeps another lineage than its leader m\(pair.other): \(own), not \(theirs)")
             }
         }
     }
