@@ -104,7 +104,7 @@ let baseTargets = group(
         library("EtcdWireFormat", ["EtcdInvariants"]),
         library("EtcdDisk", ["CEtcdShims", "EtcdInvariants"]),
         library("EtcdMachine"),
-        library("EtcdMetrics", ["EtcdInvariants", "EtcdMachine"]),
+        library("EtcdMetrics", ["EtcdBudget", "EtcdInvariants", "EtcdMachine"]),
         library("EtcdFlags", ["EtcdGoText", "EtcdInvariants"]),
         library("EtcdObjectStore"),
         library("EtcdZstd", ["CEtcdZstd", "EtcdObjectStore"]),
@@ -184,7 +184,9 @@ let memberTargets = group(
         library("EtcdWatch", ["EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdStoreV2", ["EtcdGoText", "EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdMembership", ["EtcdGoText", "EtcdRaftMessages", "EtcdStoreV2", crypto]),
-        library("EtcdConfiguration", ["CEtcdYAML", "EtcdFlags", "EtcdGoText", "EtcdInvariants", "EtcdMembership"]),
+        library(
+            "EtcdConfiguration",
+            ["CEtcdYAML", "EtcdBudget", "EtcdFlags", "EtcdGoText", "EtcdInvariants", "EtcdMembership"]),
         library("EtcdPassword", ["CEtcdCrypt", "EtcdInvariants"]),
         library("EtcdAuth", ["EtcdAPI", "EtcdBackend", "EtcdBolt", "EtcdWireFormat"]),
         library(
@@ -227,7 +229,7 @@ let memberTargets = group(
         library(
             "EtcdMemberCore",
             [
-                "EtcdAutopilot", "EtcdBackup", "EtcdBolt", "EtcdRepair",
+                "EtcdAutopilot", "EtcdBackup", "EtcdBolt", "EtcdBudget", "EtcdRepair",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDataDirectory",
                 "EtcdChecksum",
                 "EtcdDisk", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdRaft",
@@ -417,7 +419,7 @@ let serverTargets = group(
         library(
             "EtcdServer",
             [
-                "EtcdAutopilot", "EtcdRepair", "EtcdSnapshotTransfer",
+                "EtcdAutopilot", "EtcdBudget", "EtcdRepair", "EtcdSnapshotTransfer",
                 "EtcdEventLoops", "EtcdMachine", "EtcdUsage",
                 "EtcdBackup", "EtcdObjectStore",
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",

@@ -1,3 +1,5 @@
+import EtcdBudget
+
 /// The metrics of a member, in groups. Each group registers its metrics when it is made, and ``Registry/text()`` writes
 /// all that are registered.
 ///
@@ -16,6 +18,7 @@ package final class MemberMetrics: Sendable {
     package let process: ProcessMetrics
     package let audit: AuditMetrics
     package let autopilot: AutopilotMetrics
+    package let load = LoadLedger()
     private let scrapes: ScrapeMetrics
 
     /// - Parameter extensive: whether the time of each call is noted (etcd's `--metrics=extensive`).

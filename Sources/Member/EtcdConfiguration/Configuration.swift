@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdFlags
 import EtcdMembership
 
@@ -44,6 +45,8 @@ package struct MemberConfiguration: Sendable {
     package var maximumClusterVersion: ClusterVersion
     /// The largest backend file in bytes; a negative number means no limit.
     package var quotaBackendBytes: Int64
+    package var memoryBudget = MemoryBudget(bytes: 4 << 30)
+    package var loadRules = LoadRules()
     package var maxTxnOperations: Int
     package var maxRequestBytes: Int
     package var autoCompaction: AutoCompaction

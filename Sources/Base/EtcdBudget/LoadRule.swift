@@ -1,0 +1,81 @@
+/// A reason for which a member delays, refuses or ends work, or gives up leadership.
+///
+/// The raw value is the rule's name in metrics, in the log and in the manual, whose table of rules is made from ``situation`` and
+/// ``consequence``.
+package enum LoadRule: String, CaseIterable, Sendable {
+    // MARK: Clients
+
+    case requestMemory = "request-memory"
+    case responseMemory = "response-memory"
+    case stalledHolder = "stalled-holder"
+
+    // MARK: Watchers
+
+    case stalledWatcher = "stalled-watcher"
+
+    // MARK: The log and the disks
+
+    case fullLog = "full-log"
+    case fullPages = "full-pages"
+    case lateCompaction = "late-compaction"
+    case longBacklog = "long-backlog"
+    case overdueLog = "overdue-log"
+    case overdueDatabase = "overdue-db"
+    case failedDisk = "failed-disk"
+    case lateVote = "late-vote"
+
+    /// When the rule applies, as a sentence.
+    package var situation: String { wording.situation }
+
+    /// What the member then does, as a sentence.
+    package var consequence: String { wording.consequence }
+
+    private var wording: (situation: String, consequence: String) {
+        switch self {
+        case .requestMemory:
+            ("The memory for requests is used up.", "Requests of more than 8 KiB wait, and connections take turns.")
+        case .responseMemory:
+            ("The memory for responses is used up.", "Responses of more than 8 KiB wait, and connections take turns.")
+        case .stalledHolder:
+            ("A client holds memory that others wait for, and makes no progress.", "It loses what it holds.")
+
+        case .stalledWatcher:
+            (
+                "A watcher holds events that it does not read, and others need the memory.",
+                "It falls back to its revision."
+            )
+
+        case .fullLog:
+            (
+                "The entries that wait to be applied have used up their memory.",
+                "Writes wait in the order of their arrival, and a follower acknowledges no further entries."
+            )
+        case .fullPages:
+            ("The changes that `db` has yet to commit have used up their memory.", "Entries wait to be applied.")
+        case .lateCompaction:
+            (
+                "Entries would grow `db` beyond the quota before a running compaction has freed its pages.",
+                "A follower's entries wait for the compaction. Any member's wait up to 2 s for readers of those pages."
+            )
+        case .longBacklog:
+            (
+                "A follower lacks more bytes of the log than `db` has, or than would fit under the quota.",
+                "It is sent a snapshot, which may cancel watches and loses simple tokens."
+            )
+        case .overdueLog:
+            (
+                "A write of the WAL has taken more than a heartbeat interval.",
+                "The member falls silent until the write is done, as in etcd. The followers of a silent leader elect another."
+            )
+        case .overdueDatabase:
+            ("A leader's commit of `db` has taken the request timeout.", "It transfers its leadership.")
+        case .failedDisk:
+            ("A leader's disk has failed.", "It transfers its leadership before it stops.")
+        case .lateVote:
+            (
+                "The target of a leadership transfer has not voted within an election timeout.",
+                "Unless more writes come, the leader's writes get `raft proposal dropped`, since they would defeat the target."
+            )
+        }
+    }
+}
