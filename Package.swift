@@ -255,7 +255,7 @@ let memberTargets = group(
         tests(
             "MemberTests",
             [
-                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdConfiguration",
+                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdBudget", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMVCC",
                 "EtcdRaft", "EtcdRaftMessages", "EtcdRepair", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat",
                 "EtcdWriteAheadLog",

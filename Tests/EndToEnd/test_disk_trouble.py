@@ -160,7 +160,7 @@ def test_the_next_process_does_not_build_on_what_the_disk_refused(trouble, direc
     assert (member.get("before"), member.get("after")) == ("1", "2")
 
 
-def test_a_leader_whose_disk_stalls_hands_over(trouble):
+def test_a_leader_whose_disk_stalls_is_replaced(trouble):
     cluster, mount = trouble(frozen_image)
     first = cluster.members[0]
     others = cluster.members[1:]
@@ -172,7 +172,7 @@ def test_a_leader_whose_disk_stalls_hands_over(trouble):
     wait_until(
         lambda: {member.ask("Maintenance.Status").leader for member in others} in ({others[0].id}, {others[1].id}),
         "another member to lead")
-    assert "handing over leadership since the disk of the write-ahead log is stalled" in first.log()
+    assert "the disk of the write-ahead log is stalled" in first.log()
     # The cluster goes on without it; what it could not write itself the others have, or not at all.
     others[0].put("b", "1")
     assert others[1].get("b") == "1"
@@ -198,11 +198,11 @@ def test_a_leader_without_a_successor_stays(trouble):
     # Two of three could elect nobody while one of them cannot write its vote.
     assert isinstance(answers[0], Failure), "acknowledged by a member that could not write it"
     assert "the disk of the write-ahead log is stalled" in first.log()
+    mount.thaw()
+    third.put("b", "1")
     for member in (first, third):
         status = member.ask("Maintenance.Status")
         assert (status.leader, status.raftTerm) == (first.id, term)
-    mount.thaw()
-    third.put("b", "1")
     assert first.get("b") == "1"
 
 

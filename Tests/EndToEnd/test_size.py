@@ -384,7 +384,7 @@ def test_a_follower_gets_what_it_missed_from_the_wal(cluster_with, keys, kind):
 
 
 @pytest.mark.parametrize("kind", [OURS, GO])
-def test_a_follower_gets_what_etcd_would_send_even_if_a_snapshot_is_smaller(cluster_with, kind):
+def test_a_follower_gets_a_short_log_even_if_a_snapshot_is_smaller(cluster_with, kind):
     """A snapshot would cancel its watches. 11,200 entries make one due here, and not in etcd 3.5."""
     cluster = cluster_with(OURS, OURS, kind, unsafe_no_fsync=True)
     leader, _, absent = cluster.members
@@ -439,8 +439,8 @@ def test_a_follower_is_sent_no_more_than_it_surely_has_room_for(cluster_with, mi
     absent.put("after")
 
 
-@pytest.mark.parametrize(("kind", "quota", "gets_snapshot"), [(OURS, 100, False), (OURS, 12, True), (GO, 100, True)])
-def test_a_backlog_across_a_compaction_goes_to_a_follower_that_reports_room(cluster_with, kind, quota, gets_snapshot):
+@pytest.mark.parametrize(("kind", "quota"), [(OURS, 100), (OURS, 12), (GO, 100)])
+def test_a_backlog_across_compactions_raises_no_alarm(cluster_with, kind, quota):
     cluster = cluster_with(OURS, OURS, kind, snapshot_count=10, unsafe_no_fsync=True)
     leader, _, absent = cluster.members
     cluster.move_leader(leader)
@@ -456,6 +456,7 @@ def test_a_backlog_across_a_compaction_goes_to_a_follower_that_reports_room(clus
     absent.start()
     reconnect(absent)
     wait_until(lambda: absent.get("small", serializable=True), "the follower to catch up")
-    assert ("sending database snapshot" in leader.log()[logged:]) == gets_snapshot
-    # Its first proposal must not be in the snapshot.
+    assert "sending database snapshot" not in leader.log()[logged:]
+    absent.put("after")
+    assert not leader.ask("Maintenance.Alarm").alarms
     assert "failed to publish" not in absent.log()[before:]

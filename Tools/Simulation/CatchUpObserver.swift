@@ -10,14 +10,12 @@ struct CatchUpMemory {
     fileprivate var seen: Set<[UInt8]> = []
     /// By member, the last snapshot that Raft has sent it.
     fileprivate var snapshots: [UInt64: (index: UInt64, term: UInt64)] = [:]
-    /// The entries after a snapshot are sent whatever the room.
-    fileprivate var hasKeptLogForSnapshot = false
 }
 
 extension MemberProcess {
     /// Hands the loop an event of a whole turn.
     func take(_ event: MemberLoop.Event) {
-        let event = observed(event)
+        noteProposals(in: event)
         switch event {
         case .messages(let messages) where makes(.proposesIntoSnapshot) && messages.allSatisfy { $0.type == .propose }:
             messages.forEach(loop.receive)
@@ -33,31 +31,18 @@ extension MemberProcess {
         }
     }
 
-    /// Notes the proposals in `event`, and returns it with the room that its sender is to report.
-    func observed(_ event: MemberLoop.Event) -> MemberLoop.Event {
-        guard case .messages(var messages) = event else { return event }
-        for (place, message) in messages.enumerated() {
-            if message.type == .heartbeatResponse, let room = room(of: message.from) {
-                messages[place].vote = makes(.ignoresRoom) ? .max : room
-            }
-            guard message.type == .propose else { continue }
+    func noteProposals(in event: MemberLoop.Event) {
+        guard case .messages(let messages) = event else { return }
+        for message in messages where message.type == .propose {
             let new = message.entries.filter {
                 catchUp.seen.insert(Array($0.data.prefix(24) + $0.data.suffix(24))).inserted
             }
             catchUp.proposals[message.from] = core.maySendSnapshot(to: message.from) ? new.first?.data : nil
         }
-        return .messages(messages)
-    }
-
-    /// Members have equal quotas and similar files, so some are made to report no room (1), and some nothing (0), as etcd does.
-    private func room(of member: UInt64) -> UInt64? {
-        let kind = (member % 5 + machine.runs) % 5
-        return world.lasting == nil && kind < 2 ? kind : nil
     }
 
     /// To be called when the loop has taken events.
     func noteCatchUp() {
-        if core.keepsLogForSnapshot { catchUp.hasKeptLogForSnapshot = true }
         guard !catchUp.proposals.isEmpty else { return }
         catchUp.proposals = catchUp.proposals.filter { core.maySendSnapshot(to: $0.key) }
     }
@@ -73,13 +58,6 @@ extension MemberProcess {
             world.recorder.check(
                 !dispatch.appends.contains { $0.entries.contains { $0.data == proposal } },
                 "m\(machine.number) has logged a proposal that its sender's snapshot may cover")
-        }
-        guard !catchUp.hasKeptLogForSnapshot else { return }
-        for message in dispatch.messages where room(of: message.to) == 1 && core.isFedFromWAL(message.to) {
-            world.recorder.check(
-                message.type != .append
-                    || message.entries.allSatisfy { $0.data.isEmpty || $0.index >= core.log.firstIndex },
-                "m\(machine.number) sends a backlog to a member without room")
         }
     }
 

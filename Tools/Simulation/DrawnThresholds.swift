@@ -1,9 +1,13 @@
 import EtcdApplier
 import EtcdAutopilot
+import EtcdBudget
 import EtcdMemberCore
 
 /// The thresholds of one run of a member. Each is as it ships, or so small that a store of a hundred keys crosses it.
 struct DrawnThresholds {
+    /// Those of a member with ample memory.
+    static let usualStages = StageLimits(MemoryBudget(bytes: .max))
+
     var member = MemberThresholds()
     var pace = MemberLoop.Pace()
     var scrub = Scrub.Pace()
@@ -34,9 +38,11 @@ struct DrawnThresholds {
         if random.one(in: 3) {
             member.raft = (random.pick([300, 4_000]), random.pick([1, 500, 10_000]), random.pick([4, 32]))
         }
-        if random.one(in: 4) { pace.uncommittedBytes = random.pick([2_000, 20_000]) }
-        draw(&pace.longestHold, [5, 100])
-        if random.one(in: 3) { pace.minimumWindow = random.pick([200, 4_000]) }
+        var stages = Self.usualStages
+        if random.one(in: 4) { stages.uncommitted = random.pick([2_000, 20_000]) }
+        if random.one(in: 3) { stages.unapplied = random.pick([1_000, 20_000]) }
+        if random.one(in: 4) { stages.forwarded = random.pick([2_000, 40_000]) }
+        member.stages = stages
         // Far more often than the server, so that a short run removes files.
         pace.purge = random.pick([500, 3_000])
         pace.autoCompactionCheck = random.pick([300, 2_000])
@@ -44,7 +50,6 @@ struct DrawnThresholds {
         draw(&pace.comparisonPause, [300, 800])
         pace.autopilot = AutopilotPace(&random)
         pace.failoverGrace = random.pick([0, 100, pace.failoverGrace])
-        if random.one(in: 3) { member.inflightBytes = random.pick([1_000, 20_000]) }
         segmentSize = random.pick([4, 16, 16, 64]) * 1024
     }
 

@@ -64,11 +64,10 @@ final class MemberProcess {
     var watch: WatchWork
     var hashes = HashWork()
     var mistakes = MistakeMemory()
-    /// The last applied entry when the next one last began to wait for a compaction, and that time.
-    var braked = (index: UInt64.max, since: Int64(0))
+    /// The last entry that may be applied before a commit makes room; nil while there is room.
+    var appliedWhenFull: UInt64?
     var leaderless: (since: Int64, trust: Int64)?
     var download: SnapshotDownload?
-    private(set) var brakePeriod: Int64 = 0
     /// By member, an entry that it may have lacked at the last purge that found it connected.
     var nextOfPeers: [UInt64: UInt64] = [:]
     var catchUp = CatchUpMemory()
@@ -270,9 +269,6 @@ final class MemberProcess {
     func begin() {
         core.answersOthers = true
         if makes(.outwaitsFailover) { loop.pace.failoverGrace = core.settings.requestTimeout }
-        // Small stores are compacted long before the usual period ends.
-        brakePeriod = core.brakePeriod / (machine.number % 2 == 0 ? 1 : 50)
-        core.brakePeriod = brakePeriod * (makes(.outwaitsCompaction) ? 1_000 : 1)
         if makes(.forgetsDisputes) { core.history.note(.opposition(.nobody)) }
         beginWatching()
         core.workPerTurn = world.workPerTurn
@@ -311,8 +307,9 @@ final class MemberProcess {
         guard isAlive else { return }
         carryOut(loop.settle())
         guard isAlive else { return }
-        judgeBrake()
+        judgeStages()
         if let commit = nextCommit() {
+            appliedWhenFull = nil
             judgeDownload(beside: commit.job)
             order(.commit(commit.job, commit.plan))
         }
@@ -324,9 +321,6 @@ final class MemberProcess {
     }
 
     func noteTaken(_ event: MemberLoop.Event) {
-        if case .messages(let messages) = event {
-            for message in messages where message.type == .heartbeat { noteLeftQueue(after: Int64(message.index)) }
-        }
         guard case .proposals(let batch) = event else { return }
         for proposal in batch.proposals {
             calls[proposal.ticket]?.takenAt = now
@@ -334,18 +328,11 @@ final class MemberProcess {
         }
     }
 
-    /// An entry has left the leader's queue within the last two heartbeat intervals, after so many milliseconds.
-    private func noteLeftQueue(after wait: Int64) {
-        let heartbeat = Int64(machine.configuration.heartbeatMilliseconds)
-        if wait > 0 { earliestOutcome = min(earliestOutcome, now - wait - 2 * heartbeat) }
-    }
-
     /// Whoever asks gets an answer in time, though it may be that there is none, and no more may wait than are admitted.
     private func checkWaiting() {
         let waiting = loop.waitingRequests
         world.recorder.check(
             waiting <= world.maximumWaiting, "m\(machine.number) lets \(waiting) requests wait")
-        noteLeftQueue(after: max(core.queueWait.last, core.queueWait.present))
         let earliest = exchange(&earliestOutcome, with: .max)
         for (ticket, call) in calls where call.timedFrom != nil && call.takenAt ?? .min >= earliest {
             calls[ticket]?.timedFrom = now
@@ -361,7 +348,7 @@ final class MemberProcess {
         noteHanded(dispatch)
         judgeCatchUp(dispatch)
         world.progress?.checkContexts(of: dispatch.messages, from: self)
-        for message in dispatch.messages { sendOrWithhold(message) }
+        for message in dispatch.messages { world.send(message, from: machine) }
         for (message, database) in dispatch.snapshots { world.send(message, with: database, from: self) }
         if let end = dispatch.end { return stop(end) }
         for message in dispatch.appends {

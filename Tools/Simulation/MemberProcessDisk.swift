@@ -12,8 +12,6 @@ struct LogWork {
     var orders: [LogBatch.Order] = []
     var isBusy = false
     var segment = ""
-    /// The heartbeat responses that a silent follower sends after its sync.
-    var withheld: [Message] = []
 }
 
 /// What the backend's thread has to do.
@@ -120,18 +118,7 @@ extension MemberProcess {
             order(.prepareSegment(opened.log))
         }
         logWork.isBusy = false
-        for message in exchange(&logWork.withheld, with: []) { world.send(message, from: machine) }
         workOnLog()
-    }
-
-    func sendOrWithhold(_ message: Message) {
-        guard message.type == .heartbeatResponse, world.lasting?.hasSilentFollowers == true else {
-            return world.send(message, from: machine)
-        }
-        // It tells neither that it is writing nor whom it reaches.
-        var message = message
-        (message.rejectHint, message.logTerm) = (0, 0)
-        if logWork.isBusy { logWork.withheld.append(message) } else { world.send(message, from: machine) }
     }
 
     func order(_ order: BackendWork.Order) {

@@ -62,7 +62,8 @@ extension MemberProcess {
 
     private func standIn(for events: [MemberLoop.Event]) {
         events.forEach(noteTaken)
-        carryOut(loop.standIn(events.map(observed), at: now))
+        events.forEach(noteProposals)
+        carryOut(loop.standIn(events, at: now))
         if isAlive { followLeaderAbsence() }
     }
 

@@ -96,14 +96,10 @@ package enum Mistake: String, CaseIterable, Sendable {
     case losesCompactedEvents
     /// Gives watchers that lag the view from after a compaction.
     case cancelsLaggingWatchers
-    /// Lets entries wait for all of a compaction, and with them all reads.
-    case outwaitsCompaction
     /// Keeps its WAL for a member that is away only while it leads.
     case purgesAsFollower
     /// Leaves old segments to the next purge although its disk is nearly full.
     case purgesLate
-    /// Sends a backlog whatever room the follower reports.
-    case ignoresRoom
     /// Logs a member's proposal before it makes that member's snapshot.
     case proposesIntoSnapshot
     /// Lets no entry follow a snapshot.
@@ -151,7 +147,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .keepsOldPermissions: .permissions
         case .renewsWithoutQuorum, .revokesAsFormerLeader: .longLeases
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
-        case .trustsSnapshotFile, .outwaitsCompaction, .compactsIntoQuota, .losesReturningLeaf, .readsIntoQuota:
+        case .trustsSnapshotFile, .compactsIntoQuota, .losesReturningLeaf, .readsIntoQuota:
             .filling
         case .hashesDroppedRecords: .sparse
         case .comparesPartOfRange, .copiesWithoutLimit, .blocksSharedReaders, .prunesBeforeSorting,

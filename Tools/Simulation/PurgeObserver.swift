@@ -28,11 +28,7 @@ extension MemberProcess {
     /// Leader or not, a member keeps the entries that it could send to one that lags, be that away or connected.
     func judgePurge(snapshotIndex: UInt64, needed: BackendWork.NeededLog) {
         guard core.settings.catchesUpFromWAL else { return }
-        let (flags, given) = (machine.configuration, core.lastEntryNotWorthSending)
-        world.recorder.check(
-            given == 0 || given + flags.snapshotCount + flags.snapshotCatchUpEntries <= core.appliedIndex
-                || (1..<1 << 30).contains(core.settings.quotaBytes),
-            "m\(machine.number) gives up entry \(given), which etcd would still send")
+        let given = core.lastEntryNotWorthSending
         let peers = core.confState.voters.filter { $0 != core.settings.memberID }
         nextOfPeers = nextOfPeers.filter { peers.contains($0.key) }
         for peer in peers {

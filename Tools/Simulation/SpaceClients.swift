@@ -75,16 +75,17 @@ final class SpaceOperator: SimulatedClient {
 }
 
 extension MemberProcess {
-    /// No entry waits longer for a compaction than the brake's period.
-    func judgeBrake() {
-        guard core.appliedIndex < core.committedIndex, core.isBraked else { return }
-        if braked.index != core.appliedIndex {
-            braked = (core.appliedIndex, now)
+    /// However slow `db` is, the changes that wait for it stay within their limit and one entry.
+    func judgeStages() {
+        let backend = core.applier.backend
+        if core.appliedIndex < core.committedIndex, core.isBraked {
             world.recorder.note(.waitedForCompaction, machine.number, core.appliedIndex)
         }
-        world.recorder.check(
-            now - braked.since <= brakePeriod,
-            "m\(machine.number) has held back entry \(core.appliedIndex + 1) for \(now - braked.since) ms")
+        guard backend.pendingBytes >= core.settings.stages.uncommitted else { return appliedWhenFull = nil }
+        // Until the next commit begins, only an entry that was half applied may be finished.
+        let last = appliedWhenFull ?? core.appliedIndex + 1
+        appliedWhenFull = last
+        world.recorder.check(core.appliedIndex <= last, "m\(machine.number) applies entries although `db` has no room")
     }
 }
 

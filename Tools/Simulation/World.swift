@@ -162,7 +162,7 @@ final class World {
         guard let number = numbers[id], let other = machines[number].process else { return nil }
         let own = process.machine.number
         let isBlocked = network[own, number].isBlocked || network[number, own].isBlocked
-        guard !isBlocked || lasting?.hidesSplit == true else { return nil }
+        guard !isBlocked else { return nil }
         // A run is shorter than the time for which a member must be connected to count as healthy.
         return process.machine.clockOffset + other.startedAt / 1_000 - Self.connectedBefore
     }

@@ -32,11 +32,6 @@ public final class RawNode {
         if damage == nil { replica.tick() }
     }
 
-    /// Lets a leader send heartbeats while its logical clock stands still.
-    package func beat() {
-        if damage == nil { stepLocal(Message(type: .beat)) }
-    }
-
     /// Starts an election now.
     public func campaign() { stepLocal(Message(type: .hup)) }
 

@@ -1,4 +1,5 @@
 import EtcdApplier
+import EtcdBudget
 import EtcdMembership
 
 extension MemberCore {
@@ -26,11 +27,13 @@ extension MemberCore {
         package var catchUpEntries: UInt64
         /// Whether older ones are read back from the WAL.
         package var catchesUpFromWAL = false
-        /// How many applied entries etcd 3.5 may have in memory with these flags.
-        var owedEntries: UInt64 = 0
         /// etcd's default.
         package static let usualCatchUpEntries: UInt64 = 5_000
         package var snapshotBytes = MemberCore.snapshotBytes
+        /// The bytes of applied entries that stay in memory at most. A follower that lacks no more never needs a snapshot for them.
+        package var cachedBytes: Int { snapshotBytes / 8 }
+        package var stages = StageLimits(MemoryBudget(bytes: .max))
+        package var rules = LoadRules()
         var inlineReads = InlineReads()
 
         package init(

@@ -10,12 +10,12 @@ import EtcdRepair
 /// Hands committed entries to the state machine, and collects their outcomes.
 extension MemberCore {
     func applyCommitted(now: Int64, _ budget: inout Int) {
-        keepPace(now: now)
+        followCompaction(now: now)
         guard budget > 0, !committed.isEmpty, applier.obstacle == nil, !contests.holdsBackEntries else { return }
         applier.beginObserving()
         // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
         if reads.hasReady(applied: appliedIndex) { applier.mayWaitForDisk = false }
-        while budget > 0, !waitsForCompaction, let entry = committed.first,
+        while budget > 0, !waitsForCommit, !waitsForCompaction, let entry = committed.first,
             apply(misreading?(entry) ?? entry, logged: entry, now: now, &budget)
         {
             applier.mayWaitForDisk = false
@@ -23,13 +23,13 @@ extension MemberCore {
             // A deletion or a put with `ignore_value` stores far more than its entry has.
             let bytes = max(entry.data.count, exchange(&storedByEntry, with: 0))
             brake.applied(bytes: bytes)
-            backlogLimit.applied(entry.index, bytes: bytes, isCompacting: applier.store.compactionPending)
-            keepPace(now: now)
+            backlogLimit.applied(entry.index, bytes: bytes)
+            followCompaction(now: now)
             let responses = committed.removeFirst()
             if !responses.isEmpty { route(responses) }
         }
         if !committed.isEmpty, isBraked { brake.noteWaiting(through: committedIndex) }
-        dropUnneededEntries()
+        dropAppliedEntries()
         keepLogFromJoiners()
     }
 

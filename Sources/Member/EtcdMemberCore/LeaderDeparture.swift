@@ -1,4 +1,4 @@
-/// Shortens the wait for an election when the leader's process has exited, or it stands aside.
+/// Shortens the wait for an election when the leader's process has exited.
 extension MemberCore {
     /// Messages from `member` have arrived.
     package func heard(from member: UInt64, now: Int64) {

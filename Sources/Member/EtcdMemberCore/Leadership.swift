@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdBudget
 import EtcdRaft
 
 /// A leadership transfer that a request waits for.
@@ -13,6 +14,9 @@ struct LeadershipHandover {
 
 /// Leadership transfer: on a client's request, and before the leader stops or is removed.
 extension MemberCore {
+    /// The election timeouts for which the target of a transfer may be writing its vote. A slower disk serves no request anyway.
+    private static let longestVote = 5
+
     /// Starts a leadership transfer to the voter `target`. ``Output/handovers`` has `token` when that has succeeded or
     /// failed.
     package func moveLeader(
@@ -42,8 +46,8 @@ extension MemberCore {
     /// Whether the target of a transfer may be writing its vote, even if Raft has given up. An entry would then cost both the election.
     var transfereeMayBeVoting: Bool {
         guard let (id, term, tick) = lastTransferee, term == self.term else { return false }
-        return watchdog.ticks - tick < DiskWatchdog.maximumElectionDelay * settings.electionTicks
-            && peerActiveSince(id) != nil
+        return ticks - tick < Self.longestVote * settings.electionTicks && peerActiveSince(id) != nil
+            && settings.rules.has(.lateVote)
     }
 
     func finishHandovers(now: Int64) {
@@ -68,25 +72,16 @@ extension MemberCore {
         }
     }
 
-    /// Of the voters that this leader has heard from recently, one that has what is committed, then the best connected, then that with
-    /// the longest log; nil if there is none. An unfit one is the last choice.
+    /// Of the voters that have all that is committed, or were heard since Raft's last quorum check, that with the longest log; nil if
+    /// there is none. An unfit one is the last choice.
     var bestFollower: UInt64? {
         let candidates = raft.status.progress.filter { id, progress in
-            id != settings.memberID && !progress.isLearner && progress.recentlyActive
+            id != settings.memberID && !progress.isLearner
+                && (progress.recentlyActive || progress.match >= committedIndex)
         }
         let fit = candidates.filter { !unfit.contains($0.key) }
         return (fit.isEmpty ? candidates : fit).map { id, progress in
-            (min(progress.match, committedIndex), reach(of: id).nonzeroBitCount, progress.match, id)
-        }.max(by: <)?.3
+            (progress.match, progress.recentlyActive ? 1 : 0, id)
+        }.max(by: <)?.2
     }
-
-    /// Whether `voter` is connected to a quorum without this leader, or to all that this leader is. Otherwise only this leader's vote
-    /// would elect it, and those who reach only this leader would be left without one for good.
-    func mayReplaceLeader(_ voter: UInt64) -> Bool {
-        let others = reach(of: voter) & Standstill.bits(of: confState.voters) { $0 != settings.memberID }
-        return others.nonzeroBitCount > confState.voters.count / 2 || reach(of: voter) == connectedVoters
-    }
-
-    /// Those of this member's connected voters with which `voter` is connected too; all, if it does not tell.
-    private func reach(of voter: UInt64) -> UInt64 { (standstill.reach[voter] ?? .max) & connectedVoters }
 }

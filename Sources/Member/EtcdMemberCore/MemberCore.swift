@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdApplier
 import EtcdAutopilot
 import EtcdBackup
+import EtcdBudget
 import EtcdDataDirectory
 import EtcdInvariants
 import EtcdLease
@@ -51,12 +52,16 @@ package final class MemberCore {
     package internal(set) var appliedIndex: UInt64
     /// The index of the newest snapshot that was begun here or installed, or 0.
     package internal(set) var snapshotIndex: UInt64
-    /// Bytes of the entries applied since the last snapshot was made; they are in memory until one is saved.
+    /// Bytes of the entries applied since the last snapshot was made; a start reads them all into memory.
     package internal(set) var bytesSinceSnapshot = 0
     /// The index of the newest snapshot that was saved here or installed, or 0.
     var savedSnapshotIndex: UInt64
-    /// Bytes of the entries applied since ``dropUnneededEntries()`` last dropped some.
+    /// Bytes of the entries applied since ``dropAppliedEntries()`` last dropped some, and the last entry that was applied then.
     var bytesSinceDrop = 0
+    var appliedAtDrop: UInt64 = 0
+    var unapplied = UnappliedEntries()
+    /// Where the rules for load note what they do.
+    package var load = LoadLedger()
     package internal(set) var confState: ConfState
     /// Committed entries that are not applied yet.
     var committed = CommittedEntries()
@@ -70,7 +75,7 @@ package final class MemberCore {
     var wasStoodIn = false
     /// The member when responses last left it.
     var lastOverview: MemberOverview?
-    /// The voters that are about to stop or cannot campaign, by their last heartbeat responses to this leader; and this one, if it stops.
+    /// The voters that are about to stop, cannot campaign or have a slow `db`, by their last heartbeat responses to this leader; and this one, if it stops.
     var unfit: Set<UInt64> = []
     /// Whether the leader or the term has changed since the state machine was last told.
     private var hasNewLeader = false
@@ -82,10 +87,6 @@ package final class MemberCore {
     var backlogLimit: BacklogLimit
     /// The bytes that the entry being applied has written to the backend so far.
     var storedByEntry = 0
-    /// The last entry that was applied without the backend being far behind. A leader paces a catch-up by it.
-    var digestedIndex: UInt64 = 0
-    /// The bytes by which the file may grow under the quota, as of the last turn; at least 1, since 0 means that a member does not tell.
-    var room: UInt64 = 0
     package var history: OwnHistory
     /// ``HistoryRecord/lostEntries`` as it is on disk.
     var savedLoss: LogPosition?
@@ -101,8 +102,6 @@ package final class MemberCore {
     var physicalCompactions = PhysicalCompactions()
     var quota: SpaceQuota
     var brake = BacklogBrake()
-    /// The longest that an entry waits for the brake, in milliseconds.
-    package lazy var brakePeriod = settings.electionMilliseconds
     var lastAppliedTerm: UInt64 = 0
     /// The leader that was asked to confirm reads, and its term.
     private var followed: (leader: UInt64, term: UInt64) = (0, 0)
@@ -145,16 +144,14 @@ package final class MemberCore {
     var handovers: [LeadershipHandover] = []
     /// Whom this member last told to campaign, in which term and at which tick.
     var lastTransferee: (id: UInt64, term: UInt64, tick: Int)?
-    var watchdog: DiskWatchdog
-    var peerWrites = PeerWrites()
-    /// The longest that an entry had waited when it left this leader's queue, in milliseconds, by heartbeat interval. Heartbeats
-    /// carry it, so that followers can tell a write that waits its turn from one that is lost.
-    package internal(set) var queueWait = (last: Int64(0), present: Int64(0))
-    private(set) var standstill: Standstill
-    /// As of the last tick; see ``Standstill/reach``.
-    private(set) var connectedVoters: UInt64 = 0
-    var commitWatchdog: CommitWatchdog
-    var diskSupervision = DiskSupervision()
+    /// The heartbeat intervals that have passed. A process that was paused has missed none.
+    private(set) var ticks = 0
+    var logWrites = LogWrites()
+    /// The ticks that the commit of the backend has taken so far; nil if none is under way.
+    var commitTicks: Int?
+    var disk = DiskState.working
+    /// Raft's messages that wait until this member is no longer silent, or has room for more entries.
+    var withheld: [Message] = []
     var output = Output()
     /// The size of the longer replies in this turn, in bytes.
     var replyBytes = 0
@@ -171,9 +168,9 @@ package final class MemberCore {
         quota = SpaceQuota(bytes: settings.quotaBytes)
         self.raft = raft
         self.log = log
-        archive = settings.catchesUpFromWAL ? WALArchive(window: settings.snapshotBytes / 2) : nil
+        archive = settings.catchesUpFromWAL ? WALArchive(readBytes: settings.cachedBytes / 2) : nil
         if let archive { raft.use(archive) }
-        backlogLimit = BacklogLimit(owedEntries: settings.owedEntries)
+        backlogLimit = BacklogLimit(allowance: settings.rules.has(.longBacklog) ? settings.cachedBytes : nil)
         self.applier = applier
         self.stateMachine = stateMachine
         appliedIndex = snapshot.index
@@ -190,9 +187,6 @@ package final class MemberCore {
         logIsReplayable = applier.backend.consistentIndex == 0
         var seeds = requestIDs
         reads = ReadQueue(seed: seeds.next())
-        watchdog = DiskWatchdog(electionTicks: settings.electionTicks)
-        standstill = Standstill(electionTicks: settings.electionTicks)
-        commitWatchdog = CommitWatchdog(electionTicks: settings.electionTicks)
         prepareApplier()
     }
 
@@ -210,7 +204,7 @@ package final class MemberCore {
     /// Proposes requests, encoded as log entries; without a leader they wait for one.
     package func propose(_ requests: [(id: UInt64, data: [UInt8])], now: Int64) {
         guard !requests.isEmpty else { return }
-        if held.isEmpty && tryPropose(requests.map(\.data)) { return }
+        if held.isEmpty && !waitsForLog && tryPropose(requests.map(\.data)) { return }
         let deadline = now + settings.requestTimeout
         held += requests.map { Held(id: $0.id, data: $0.data, deadline: deadline) }
     }
@@ -219,7 +213,7 @@ package final class MemberCore {
     package var isTransferTerm: Bool { transferTerm == term }
 
     /// Whether proposals can go to Raft now. Otherwise they wait for the next leader.
-    var takesProposals: Bool { leader != 0 && (!isLeader || raft.leadTransferee == 0 && !standsAside) }
+    var takesProposals: Bool { leader != 0 && (!isLeader || raft.leadTransferee == 0) }
 
     /// Proposes requests now or not at all.
     func tryPropose(_ data: [[UInt8]]) -> Bool {
@@ -239,21 +233,10 @@ package final class MemberCore {
 
     /// One heartbeat interval has passed.
     package func tick() {
-        queueWait = (queueWait.present, 0)
-        let awaitsDisks = watchdog.tick(
-            committed: committedIndex,
-            isQuorumWriting: 2 * peerWrites.freeVoters(tick: watchdog.ticks) <= confState.voters.count)
-        connectedVoters = Standstill.bits(of: confState.voters) {
-            $0 == settings.memberID || peerActiveSince($0) != nil
-        }
-        standstill.tick(watchdog.ticks, raft.status, isWriting: watchdog.isWriting)
-        if isLeader {
-            // Followers of etcd answer no heartbeat while they sync.
-            let excusesSilence = standsAside || watchdog.isInSlowWrite(peerWrites, voters: confState.voters.count)
-            if excusesSilence || watchdog.awaitsTransferee { raft.beat() } else { raft.tick() }
-        } else if !awaitsDisks {
-            raft.tick()
-        }
+        ticks += 1
+        logWrites.tick()
+        // A member whose disk has failed could not write its vote.
+        if !isSilent, isLeader || !diskHasFailed { raft.tick() }
         superviseCommit()
     }
 
@@ -271,23 +254,13 @@ package final class MemberCore {
 
     /// A message from another member arrived.
     package func step(_ message: Message) {
-        if message.isStandingAside {
-            if message.term == term { leaderIsGone(message.from) }
-            return
-        }
         if message.type == .timeoutNow && diskHasFailed { return }
         if message.type == .timeoutNow { transferTerm = message.term + 1 }
         // Only the vote requests of a transfer have a context.
         if message.type == .vote && !message.context.isEmpty { transferTerm = message.term }
         if message.type == .heartbeatResponse, confState.voters.contains(message.from) {
             if message.reject != unfit.contains(message.from) { unfit.formSymmetricDifference([message.from]) }
-            commitWatchdog.heard(from: message.from, index: message.index)
-            let isWriting = PeerWrites.isMarkedAsWriting(message)
-            standstill.heard(from: message.from, isWriting: isWriting, tick: watchdog.ticks)
-            standstill.reach[message.from] = message.logTerm > 0 ? message.logTerm : nil
-            if isWriting && standstill.isReached(committed: committedIndex) { return }
         }
-        if message.type == .heartbeatResponse { noteDigested(message) }
         if message.type == .propose && keepsForLater(message) { return }
         // Until the replay has reached its removals, a forced member still knows its old leader, whose term they have.
         if start.isOnlyVoter, appliedIndex < start.commit, [.append, .heartbeat, .snapshot].contains(message.type) {
@@ -295,20 +268,12 @@ package final class MemberCore {
         }
         if isOnlyVoter, history.ignores(message, members: lastOverview?.cluster ?? applier.cluster) { return }
         guard history.follows(message), heedsDuringLoss(message) else { return }
-        // The response would leave together with the vote, and start an election against the leader that this makes.
-        if message.type == .preVote, watchdog.isWritingVote { return }
-        if message.type == .voteResponse, leader == 0 { watchdog.awaitVoter(term: message.term) }
         if message.type == .append, let refusal = refusal(ofAppend: message) { return output.refusal = refusal }
         if message.type == .append, message.term >= term { announcedCommit = message.commit }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
-        let (committedBefore, wasLeader) = (committedIndex, isLeader)
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
         recoverLostEntries()
-        if message.from != settings.memberID, confState.voters.contains(message.from) {
-            if isLeader, !wasLeader { peerWrites.elected(by: message.from, tick: watchdog.ticks) }
-            peerWrites.heard(message, wasAwaited: committedIndex > committedBefore, tick: watchdog.ticks)
-        }
     }
 
     /// What `message` ordered to append is on disk.
@@ -331,7 +296,7 @@ package final class MemberCore {
     package func backendCommitBegins() {
         brake.committingBytes = applier.backend.pendingBytes
         applier.backend.isOutOfSpace = applier.isOutOfSpace
-        commitWatchdog.began(index: appliedIndex)
+        commitTicks = 0
         physicalCompactions.commitBegins()
         mergeSnapshots()
     }
@@ -340,7 +305,7 @@ package final class MemberCore {
     package func backendCommitted() {
         brake.committingBytes = 0
         limitArchive()
-        commitWatchdog.finished()
+        commitTicks = nil
         physicalCompactions.commitEnded()
         handOutSnapshots()
     }
@@ -371,7 +336,8 @@ package final class MemberCore {
     /// Whether the last call of ``process(now:)`` left work. Then call it again, as soon as the owner has handled what
     /// has arrived since.
     package var hasMoreToApply: Bool {
-        !committed.isEmpty && applier.obstacle == nil && !waitsForCompaction && !contests.holdsBackEntries
+        !committed.isEmpty && applier.obstacle == nil && !waitsForCommit && !waitsForCompaction
+            && !contests.holdsBackEntries
             || applier.lessor.isPlanning
             || hasSnapshotsToHandOut
     }
@@ -404,6 +370,8 @@ package final class MemberCore {
             tellStateMachine()
             applyCommitted(now: now, &budget)
         } while raft.hasReady
+        unapplied.remove(through: appliedIndex)
+        releaseWithheld()
         applier.mayWaitForDisk = true
         if let damage = raft.damage { output.refusal = StartError("\(FormerClusterRuns(damage: damage))") }
         _ = applier.lessor.plan(limit: max(0, budget))
@@ -432,7 +400,7 @@ package final class MemberCore {
     /// Why reads are given up while nothing is applied. Those of a member that is behind are made again while their callers wait.
     /// If its log has hung for about as long, they fail as in etcd, and so their clients turn to another member.
     private var unappliedError: EtcdError {
-        let hung = Int64(watchdog.presentWrite) * settings.electionMilliseconds / Int64(settings.electionTicks)
+        let hung = Int64(max(0, logWrites.waitedTicks - 1)) * settings.heartbeatMilliseconds
         return hung + settings.electionMilliseconds >= settings.requestTimeout ? .timeout : .timeoutWaitAppliedIndex
     }
 
@@ -494,7 +462,7 @@ package final class MemberCore {
             output.outcomes.append(Applier.Outcome(requestID: request.id, reply: .failure(error)))
             return true
         }
-        if !held.isEmpty, tryPropose(held.map(\.data)) { held.removeAll() }
+        if !held.isEmpty, !waitsForLog, tryPropose(held.map(\.data)) { held.removeAll() }
     }
 
     private func askForReads(now: Int64) {
@@ -513,10 +481,11 @@ package final class MemberCore {
     }
 
     private func takeReady(now: Int64) {
+        releaseWithheld()
         guard raft.hasReady else { return }
         let ready = raft.ready()
         if ready.softState != nil { output.leaderChanged = true }
-        for state in ready.readStates where Self.flight(ofReceipt: state.context) == nil {
+        for state in ready.readStates {
             if !CommitProbes.isProbe(state.context) {
                 reads.confirm(state.context.reduce(0) { $0 << 8 | UInt64($1) }, index: state.index)
             } else if let time = commitProbes.sendingTime(of: state.context) {
@@ -533,6 +502,7 @@ package final class MemberCore {
                 // forget that it led, and be elected in the same term again, with other entries in place of those that
                 // it had sent.
                 if !votes.isEmpty { order.responses += exchange(&votes, with: []) }
+                unapplied.append(order.entries)
                 output.appends.append(order)
             case LocalThread.apply: committed.add(message)
             default:
@@ -551,15 +521,12 @@ package final class MemberCore {
         followedSince = now
         hasNewLeader = true
         unfit.formIntersection([settings.memberID])
-        if isLeader { electedAt = now } else { peerWrites = PeerWrites(start: watchdog.ticks) }
+        if isLeader { electedAt = now }
         membershipChanges.noteLeaderLost()
         reads.askAgain()
     }
 
     private func send(_ message: Message) {
-        if standsAside, message.type == .heartbeat { return sendStandingAside(to: message.to) }
-        let isSilent = standsAside || diskIsStalled && standstill.isReached(committed: committedIndex)
-        if isSilent, message.type == .heartbeat || message.type == .append { return }
         var message = message
         // Raft does not use these fields, here or in etcd. A follower answers what it does not need with its commit index, which
         // ends a probe without a comparison; so appends are checked until they follow an entry of this term.
@@ -568,21 +535,16 @@ package final class MemberCore {
             message.context = history.record.lineage.encoded
             if message.type == .append { message.context += checksum(ofEntryAt: message.index) }
         }
-        if message.type == .heartbeat { message.index = UInt64(queueWait.last) }
         if message.type == .heartbeatResponse {
-            (message.index, message.commit) = (commitWatchdog.durableIndex, digestedIndex)
-            (message.logTerm, message.vote) = (connectedVoters, room)
-            message.reject = unfit.contains(settings.memberID) || !raft.isPromotable
-            if watchdog.isWriting { PeerWrites.markAsWriting(&message) }
+            message.reject = unfit.contains(settings.memberID) || !raft.isPromotable || isCommitLate
         }
-        if message.type == .vote || message.type == .preVoteResponse && !message.reject {
-            watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)
+        if message.type == .timeoutNow { lastTransferee = (message.to, term, ticks) }
+        if message.type == .snapshot {
+            load.note(.longBacklog)
+            hold(message)
+        } else {
+            sendWhenDue(message)
         }
-        if message.type == .timeoutNow {
-            lastTransferee = (message.to, term, watchdog.ticks)
-            watchdog.awaitTransferee()
-        }
-        if message.type == .snapshot { hold(message) } else { output.messages.append(message) }
     }
 
     /// Handles messages that waited for storage: they go to this member itself or to others.

@@ -176,13 +176,12 @@ extension MemberCore {
 
     /// A leader that is to be removed transfers its leadership first. Otherwise the others would have to wait for an
     /// election timeout, because they accept nothing from it once they have applied its removal. If the transfer has
-    /// not succeeded within that time and the target's writes, it is removed anyway.
+    /// not succeeded within that time, it is removed anyway.
     private func waitsForHandover(_ change: ConfigurationChange, now: Int64) -> Bool {
         if let start = membershipChanges.handoverStart(of: change.id) {
             let election = settings.electionMilliseconds
             let tick = election / Int64(settings.electionTicks)
-            // The target finishes one write, catches up with another, and writes its vote.
-            if change.nodeID == leader { return now < start + election + 3 * Int64(watchdog.writeTicks) * tick }
+            if change.nodeID == leader { return now < start + election }
             // The writes that were sent to it during the transfer have two links to cross, and are lost once it is removed.
             let passingOn = 2 * (followedSince - start + tick)
             return now < followedSince + min(passingOn, election)

@@ -131,7 +131,8 @@ extension DataDirectory {
         raftConfiguration.asynchronousStorageWrites = true
         raftConfiguration.preVote = configuration.preVote
         raftConfiguration.log = surroundings.raftLog
-        surroundings.thresholds.apply(to: &raftConfiguration)
+        let stages = surroundings.thresholds.stages ?? StageLimits(configuration.memoryBudget)
+        surroundings.thresholds.apply(to: &raftConfiguration, stages)
         let raft = try explaining("cannot restore the Raft state") {
             if !snapshot.isEmpty { try storage.applySnapshot(snapshot) }
             storage.setHardState(hardState)
@@ -149,9 +150,9 @@ extension DataDirectory {
         settings.catchesUpFromWAL =
             surroundings.thresholds.catchesUpFromWAL
             ?? (settings.catchUpEntries >= MemberCore.Settings.usualCatchUpEntries)
-        let (owed, overflows) = configuration.formerSnapshotCount.addingReportingOverflow(settings.catchUpEntries)
-        settings.owedEntries = overflows ? .max : owed
-        settings.snapshotBytes = surroundings.thresholds.snapshotBytes
+        (settings.stages, settings.rules) = (stages, configuration.loadRules)
+        settings.snapshotBytes = min(
+            surroundings.thresholds.snapshotBytes, StageLimits(configuration.memoryBudget).unapplied)
         settings.inlineReads = surroundings.thresholds.inlineReads
         settings.leaseCheckpoints = configuration.leaseCheckpoints.recorded
         return MemberCore(

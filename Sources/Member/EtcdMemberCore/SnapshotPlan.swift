@@ -52,15 +52,12 @@ extension MemberCore {
         confState.voters.count == 1 && confState.voters[0] == settings.memberID && confState.learners.isEmpty
     }
 
-    /// The bytes of applied entries that the only member keeps: 4 MiB, so that one who joins a young cluster gets the log.
-    private var bytesKeptAlone: Int { settings.snapshotBytes / 32 }
-
-    /// The only member drops applied entries from memory without waiting for a snapshot. The WAL keeps them for a restart.
-    func dropUnneededEntries() {
-        // Raft knows that entries are applied once none of them waits.
-        guard bytesSinceDrop > bytesKeptAlone, committed.first == nil, isOnlyMember else { return }
-        bytesSinceDrop = 0
-        dropEntries(through: min(appliedIndex, transfers.neededFrom))
+    /// Applied entries are only a cache, since the WAL has them for a restart and for followers. Each time that half of the cache is
+    /// new, the older half is dropped. The only member drops all, once it has more than a young cluster's first joiner needs.
+    func dropAppliedEntries() {
+        guard bytesSinceDrop > settings.cachedBytes / (isOnlyMember ? 4 : 2) else { return }
+        dropEntries(through: min(isOnlyMember ? appliedIndex : appliedAtDrop, raft.basicStatus.applied))
+        (bytesSinceDrop, appliedAtDrop) = (0, appliedIndex)
     }
 
     /// A member that joins gets a snapshot, unless the log is known to make this store again. It may not if the store was chosen, or if
@@ -70,32 +67,27 @@ extension MemberCore {
         if raft.basicStatus.applied > 0 { dropEntries(through: 1) }
     }
 
+    /// Drops entries from memory, except those that a member receiving a snapshot will need next, if the WAL cannot give them.
     private func dropEntries(through index: UInt64) {
+        let last = min(index, archive?.hasFailed == false && !isOnlyMember ? .max : transfers.neededFrom)
+        guard last >= log.firstIndex else { return }
         // Raft needs only the index of this snapshot: what a member gets is made when it is sent (`SnapshotTransfers`).
-        _ = try? log.createSnapshot(at: appliedIndex, confState: confState, data: [])
-        try? log.compact(to: index)
-        archive?.forget(through: .max)
+        if (try? log.snapshot().metadata.index) ?? 0 < last {
+            _ = try? log.createSnapshot(at: appliedIndex, confState: confState, data: [])
+        }
+        if isOnlyMember { archive?.forget(through: .max) } else { archiveEntries(through: last) }
+        try? log.compact(to: last)
     }
 
-    /// `snapshot` is saved. Drops the entries far enough before it, except those that a member receiving a snapshot
-    /// will need next, if the WAL cannot give them.
+    /// `snapshot` is saved. Drops the entries far enough before it.
     package func snapshotSaved(_ snapshot: Snapshot) {
-        applier.snapshotSaved(at: snapshot.metadata.index)
-        savedSnapshotIndex = max(savedSnapshotIndex, snapshot.metadata.index)
-        do {
-            _ = try log.createSnapshot(
-                at: snapshot.metadata.index, confState: snapshot.metadata.confState, data: snapshot.data)
-        } catch {
-            // A newer one is there already.
-            return
-        }
         let index = snapshot.metadata.index
+        applier.snapshotSaved(at: index)
+        savedSnapshotIndex = max(savedSnapshotIndex, index)
+        // That fails if a newer one is there already.
+        _ = try? log.createSnapshot(at: index, confState: snapshot.metadata.confState, data: snapshot.data)
         let kept = isOnlyMember ? 0 : settings.catchUpEntries
         // Entries that members of the cluster's version cannot read are not kept for them either.
-        let old = max(index > kept ? index - kept : 0, applier.clusterForms.lastUnreadable)
-        let last = min(old, index, archive?.hasFailed == false ? .max : transfers.neededFrom)
-        guard last >= log.firstIndex else { return }
-        archiveEntries(through: last)
-        guard (try? log.compact(to: last)) != nil else { return }
+        dropEntries(through: min(index, max(index > kept ? index - kept : 0, applier.clusterForms.lastUnreadable)))
     }
 }

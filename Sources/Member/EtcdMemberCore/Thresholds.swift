@@ -12,17 +12,18 @@ package struct MemberThresholds: Sendable {
     /// Raft's bytes of entries in one message, bytes handed out to be applied, and messages in flight; nil for its
     /// defaults.
     package var raft: (messageBytes: UInt64, committedBytes: UInt64, inflightMessages: Int)?
-    /// The bytes of entries in flight to one follower: the largest window of proposals, so that it is that which decides. A follower
-    /// keeps them in memory until its disk has them.
-    package var inflightBytes = UInt64(MemberLoop.Pace().maximumUncommittedBytes)
+    /// Nil for those that follow from the memory budget.
+    package var stages: StageLimits?
 
     /// Nil leaves it to `--snapshot-catchup-entries`: whoever lowers that wants snapshots.
     package var catchesUpFromWAL: Bool?
 
     package init() {}
 
-    func apply(to configuration: inout EtcdRaft.Configuration) {
-        configuration.maximumInflightBytes = max(inflightBytes, raft?.messageBytes ?? configuration.maximumMessageSize)
+    func apply(to configuration: inout EtcdRaft.Configuration, _ stages: StageLimits) {
+        // A follower is sent no more beyond its acknowledgements than the leader's own log holds.
+        configuration.maximumInflightBytes = max(
+            UInt64(stages.unapplied), raft?.messageBytes ?? configuration.maximumMessageSize)
         configuration.repeatsEntriesInProbes = false
         guard let raft else { return }
         configuration.maximumMessageSize = raft.messageBytes

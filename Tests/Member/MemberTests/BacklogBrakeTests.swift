@@ -25,21 +25,4 @@ import Testing
             #expect(brake.waitsForReaders == waits)
         }
     }
-
-    /// What the compaction has let pass counts toward the pace, so the file does not grow beside a quick one.
-    @Test(
-        arguments: [(999, 0, 0), (1_000, 0, 10), (1_000, 6, 4), (1_000, 10, 0), (60_000, 0, 10)] as [(Int64, Int, Int)])
-    func aBrakedMemberKeepsAMinimumPace(now: Int64, freed: Int, forced: Int) {
-        var (brake, passed) = (BacklogBrake(), 0)
-        func apply(_ bytes: Int, at time: Int64) {
-            brake.applied(bytes: bytes)
-            brake.keepPace(now: time, period: 1_000, quota: 1_280)
-        }
-        for (bytes, time) in [(0, 0), (freed, 500), (0, now)] { apply(bytes, at: time) }
-        while passed < 100, !brake.holds(left: (500, 0), (1_200, 1_200, 0), quota: 1_280) {
-            apply(1, at: now)
-            passed += 1
-        }
-        #expect(passed == forced)
-    }
 }

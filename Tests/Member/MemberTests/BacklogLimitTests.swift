@@ -15,9 +15,9 @@ import Testing
         ([900], 1_000, 1),
     ])
     func theOldestEntryThatIsWorthSending(sizes: [Int], quota: Int, lastTooOld: UInt64) {
-        var limit = BacklogLimit(owedEntries: 0)
+        var limit = BacklogLimit(allowance: 0)
         for (index, size) in zip(UInt64(1)..., sizes) {
-            limit.applied(index, bytes: 100, isCompacting: false)
+            limit.applied(index, bytes: 100)
             limit.note(index: index, fileSize: size, quota: quota)
         }
         #expect(limit.lastTooOld == lastTooOld)
@@ -26,45 +26,22 @@ import Testing
     /// A file of 100,000 bytes is worth the last 1,000 entries, and a stretch has fewer than 30.
     @Test(arguments: [1, 10, 300, 700, 2_100] as [UInt64])
     func theLimitDoesNotDependOnWhenCommitsFall(entriesPerCommit: UInt64) {
-        var limit = BacklogLimit(owedEntries: 0)
+        var limit = BacklogLimit(allowance: 0)
         for index in UInt64(1)...2_100 {
-            limit.applied(index, bytes: 100, isCompacting: false)
+            limit.applied(index, bytes: 100)
             if index % entriesPerCommit == 0 { limit.note(index: index, fileSize: 100_000, quota: 0) }
         }
         #expect((1_100..<1_130).contains(limit.lastTooOld))
     }
 
-    /// Of ten entries with 100 bytes each, a file of 150 bytes is worth one. All follow a compaction.
-    @Test(arguments: [(0, 0, 9), (4, 0, 6), (.max, 0, 0), (4, 700, 8)] as [(UInt64, Int, UInt64)])
-    func whatEtcdWouldSendIsLimitedOnlyByTheQuota(owed: UInt64, quota: Int, lastTooOld: UInt64) {
-        var limit = BacklogLimit(owedEntries: owed)
+    /// Of ten entries with 100 bytes each, a file of 150 bytes is worth one.
+    @Test(arguments: [(0, 0, 9), (300, 0, 6), (nil, 0, 0), (300, 700, 8)] as [(Int?, Int, UInt64)])
+    func theAllowanceIsLimitedByTheQuota(allowance: Int?, quota: Int, lastTooOld: UInt64) {
+        var limit = BacklogLimit(allowance: allowance)
         for index in UInt64(1)...10 {
-            limit.applied(index, bytes: 100, isCompacting: true)
+            limit.applied(index, bytes: 100)
             limit.note(index: index, fileSize: 150, quota: quota)
         }
         #expect(limit.lastTooOld == lastTooOld)
-        #expect(limit.isSafe(from: 7, room: nil) == (owed >= 4))
-    }
-
-    @Test func aLargeBacklogMustNotCostTheFollowersDiskMoreThanASnapshot() {
-        var limit = BacklogLimit(owedEntries: 0)
-        for index in UInt64(1)...9 {
-            limit.applied(index, bytes: 100 << 20, isCompacting: false)
-            limit.note(index: index, fileSize: 1_000 << 20, quota: 0)
-        }
-        #expect(limit.lastTooOld == 4)
-    }
-
-    /// Of five entries with 100 bytes each, the second is a compaction.
-    @Test(
-        arguments: [(1, 1_000, true), (1, 999, false), (4, 400, true), (2, nil, false), (3, nil, true)]
-            as [(UInt64, UInt64?, Bool)])
-    func aFollowerGetsWhatItHasRoomFor(next: UInt64, room: UInt64?, isSafe: Bool) {
-        var limit = BacklogLimit(owedEntries: 0)
-        for index in UInt64(1)...5 {
-            limit.applied(index, bytes: 100, isCompacting: index == 2)
-            limit.note(index: index, fileSize: 1_000, quota: 0)
-        }
-        #expect(limit.isSafe(from: next, room: room) == isSafe)
     }
 }

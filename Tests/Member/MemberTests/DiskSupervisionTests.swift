@@ -18,14 +18,13 @@ import Testing
         let request = first.put("a", "1")
         try trio.settle()
         let start = first.now
-        while !first.core.standsAside && first.now - start < 5_000 { try trio.tick() }
-        #expect(first.now - start == first.core.settings.electionMilliseconds)
-        let waiting = trio.members.map { ($0, $0.put("waits", "1")) }
+        for _ in 0..<2 { try trio.tick() }
+        first.put("waits", "1")
         while first.core.isLeader && first.now - start < 5_000 { try trio.tick() }
-        #expect(first.now - start <= 2 * first.core.settings.electionMilliseconds)
+        #expect(first.now - start <= 2 * first.core.settings.electionMilliseconds + SimulatedMember.heartbeat)
         let second = try trio.elect()
-        #expect(first.diskNotices == [.stalled(milliseconds: 1000), .standingAside])
-        for (member, request) in waiting where member !== first { #expect(member.takeReply(request) != nil) }
+        #expect(first.diskNotices == [.stalled(milliseconds: 1000)])
+        try trio.tick()
         // The others have what it could not write; it has acknowledged nothing.
         #expect(try second.contents() == ["a": "1", "waits": "1"])
         #expect(first.takeReply(request) == nil)
@@ -42,27 +41,6 @@ import Testing
         #expect(try first.contents() == ["a": "1", "b": "1", "waits": "1"])
         #expect(first.takeReply(request) != nil)
         #expect(!first.core.isLeader)
-    }
-
-    @Test(arguments: [0, 1], [1, 3])
-    func stallsThatAreOverDoNotProlongATransferToASilentMember(follower: Int, stalls: Int) throws {
-        var trio = try Trio(seed: 1)
-        let leader = try trio.elect()
-        for _ in 0..<stalls {
-            for member in trio.members { member.diskStalls = true }
-            leader.put("a", "1")
-            for _ in 0..<40 { try trio.tick() }
-            for member in trio.members { member.diskStalls = false }
-            try trio.settle()
-        }
-        for _ in 0..<5 { try trio.tick() }
-        let silent = id(trio.members.filter { !$0.core.isLeader }[follower])
-        trio.cut = [silent]
-        leader.core.raft.transferLeadership(to: silent)
-        try trio.settle()
-        #expect(!leader.core.takesProposals)
-        for _ in 0...leader.core.settings.electionTicks { try trio.tick() }
-        #expect(leader.core.isLeader && leader.core.takesProposals)
     }
 
     @Test func renewalsDoNotWaitForTheDiskOfAFormerLeader() throws {
@@ -100,20 +78,24 @@ import Testing
         #expect(leader.core.applier.lessor.contains(7))
     }
 
-    /// The others are no better, or too few to elect one of them.
-    @Test(arguments: [2, 3])
-    func aLeaderStaysWhileNoQuorumDoesBetter(stalledDisks: Int) throws {
+    /// All are silent together, and reads are confirmed between two writes.
+    @Test(arguments: [5, 20, 50])
+    func aLeaderStaysWhileAllDisksAreSlow(ticksOfWrite: Int) throws {
         let trio = try Trio(seed: 7)
         let first = try trio.elect()
         let term = first.core.term
-        let stalled = ([first] + trio.members.filter { $0 !== first }).prefix(stalledDisks)
-        for member in stalled { member.diskStalls = true }
-        let request = first.put("a", "1")
-        for _ in 0..<50 { try trio.tick() }
-        for member in stalled { member.diskStalls = false }
-        try trio.settle()
+        for token in 1...4 as ClosedRange<UInt64> {
+            for member in trio.members { member.diskStalls = true }
+            let request = first.put("a", "\(token)")
+            try trio.settle()
+            for _ in 0..<ticksOfWrite { try trio.tick() }
+            first.core.read(token)
+            try trio.settle()
+            for member in trio.members { member.diskStalls = false }
+            try trio.settle()
+            #expect(first.takeReply(request) != nil && first.readyReads.last == token)
+        }
         #expect(first.core.isLeader && first.core.term == term)
-        #expect(first.takeReply(request) != nil)
     }
 
     /// Members by their places, the leader first: the links between followers that are down, and who may lead after its stall.
@@ -126,11 +108,6 @@ import Testing
         let first = try trio.elect()
         let members = [first] + trio.members.filter { $0 !== first }
         trio.cutLinks = Set(down.map { Set($0.map { id(members[$0]) }) })
-        for member in members {
-            member.core.peerActiveSince = { [cut = trio.cutLinks, own = id(member)] in
-                cut.contains([own, $0]) ? nil : .min
-            }
-        }
         for _ in 0..<3 { try trio.tick() }
         first.diskStalls = true
         first.put("a", "1")
@@ -140,9 +117,8 @@ import Testing
         #expect(leaders.contains { members[$0].core.isLeader && first.core.leader == id(members[$0]) })
     }
 
-    /// The followers still take the link between them for connected.
     @Test(arguments: [15, 25, 100])
-    func aLinkThatHasJustBrokenCostsNoLeader(ticksOfStall: Int) throws {
+    func aLeaderStaysWhoseFollowersCannotReachEachOther(ticksOfStall: Int) throws {
         var trio = try Trio(seed: 7)
         let first = try trio.elect()
         for _ in 0..<3 { try trio.tick() }
@@ -164,14 +140,9 @@ import Testing
         let members = [first] + trio.members.filter { $0 !== first }
         for place in stalled { members[place].diskStalls = true }
         trio.cutLinks = Set(unreachable.map { [id(first), id(members[$0])] })
-        // Stalled followers are on the leader's side of the cut, and each member knows its connections.
+        // Stalled followers are on the leader's side of the cut.
         for place in stalled.dropFirst() {
             trio.cutLinks.formUnion(members.dropFirst().map { [id(members[place]), id($0)] })
-        }
-        for member in members {
-            member.core.peerActiveSince = { [cut = trio.cutLinks, own = id(member)] in
-                cut.contains([own, $0]) ? nil : .min
-            }
         }
         first.put("a", "1")
         for _ in 0..<60 { try trio.tick() }
@@ -179,91 +150,6 @@ import Testing
         try trio.settle()
         #expect(members[size - 1].takeReply(request) != nil)
         #expect(try members[size - 1].contents()["b"] == "1")
-    }
-
-    @Test(arguments: [(3, [0], [1]), (3, [1], [2]), (5, [1], [2, 3]), (5, [0, 1], [2])])
-    func aLeaderStaysWhileTheRestOfAQuorumIsDown(size: Int, stalled: [Int], down: [Int]) throws {
-        var trio = try Trio(seed: 7, names: (0..<size).map { "m\($0)" })
-        let first = try trio.elect()
-        let (members, term) = ([first] + trio.members.filter { $0 !== first }, first.core.term)
-        trio.cut = Set(down.map { id(members[$0]) })
-        for member in members { member.core.peerActiveSince = { [cut = trio.cut] in cut.contains($0) ? nil : .min } }
-        for place in stalled { members[place].diskStalls = true }
-        first.put("a", "1")
-        for _ in 0..<100 { try trio.tick() }
-        for member in members { member.diskStalls = false }
-        try trio.tick()
-        #expect(first.core.isLeader && first.core.term == term)
-        #expect(try first.contents() == ["a": "1"])
-    }
-
-    /// A follower of etcd that is silent for a sync, and then has more to receive than was sent to it.
-    @Test func theCommitThatEndsAStandstillLosesNoAppend() throws {
-        var trio = try Trio(seed: 7)
-        let first = try trio.elect()
-        let slow = try #require(trio.members.first { $0 !== first })
-        (first.diskStalls, slow.diskStalls) = (true, true)
-        first.put("a", "1")
-        try trio.settle()
-        trio.cut = [id(slow)]
-        for _ in 0..<50 where !first.core.standstill.isReached(committed: first.core.committedIndex) { try trio.tick() }
-        try #require(first.core.standstill.isReached(committed: first.core.committedIndex))
-        (trio.cut, slow.diskStalls) = ([], false)
-        try trio.settle()
-        first.put("b", "1")
-        try trio.settle()
-        #expect(try slow.contents() == ["a": "1", "b": "1"])
-    }
-
-    /// Followers of etcd are silent while they sync. A silence that outlasts any write is a lost quorum all the same.
-    @Test(arguments: [(30, true), (80, false)])
-    func silentFollowersGetTheTimeOfTheLeadersOwnWrite(ticks: Int, stillLeads: Bool) throws {
-        var trio = try Trio(seed: 7)
-        let first = try trio.elect()
-        trio.cut = Set(trio.members.map { id($0) }).subtracting([id(first)])
-        first.diskStalls = true
-        first.put("a", "1")
-        try trio.settle()
-        for _ in 0..<ticks { try trio.tick() }
-        #expect(first.core.isLeader == stillLeads)
-    }
-
-    /// Its clients go on writing, so it is always in a slow write.
-    @Test(arguments: [5, 20, 40])
-    func aLeaderThatIsCutOffStepsDownHoweverSlowItsDisk(ticksOfWrite: Int) throws {
-        var trio = try Trio(seed: 7)
-        let first = try trio.elect()
-        trio.cut = Set(trio.members.map { id($0) }).subtracting([id(first)])
-        for tick in 0..<75 {
-            first.diskStalls = tick % ticksOfWrite != 0
-            try trio.settle()
-            first.diskStalls = true
-            first.put("a", "\(tick)")
-            try trio.settle()
-            try trio.tick()
-        }
-        #expect(!first.core.isLeader)
-    }
-
-    @Test func aTransferOutlastsItsTargetsWriteOfItsVote() throws {
-        let trio = try Trio(seed: 7)
-        let first = try trio.elect()
-        let (target, term) = (try #require(trio.follower), first.core.term)
-        // One slow write would pass for a stall.
-        for value in ["1", "2"] {
-            for member in trio.members { member.diskStalls = true }
-            first.put("a", value)
-            for _ in 0..<15 { try trio.tick() }
-            for member in trio.members { member.diskStalls = false }
-            try trio.tick()
-        }
-        target.diskStalls = true
-        try first.core.moveLeader(to: id(target), token: 1, now: first.now)
-        first.put("b", "1")
-        for _ in 0..<15 { try trio.tick() }
-        target.diskStalls = false
-        try trio.tick()
-        #expect(target.core.isLeader && target.core.term == term + 1)
     }
 
     /// In ticks: what the target needs for its vote, when the leader's caller tries again, and by when the forwarded write is served.
@@ -297,28 +183,16 @@ import Testing
         #expect(try third.contents()["own"] == (retry == nil ? nil : "1"))
     }
 
-    @Test func aLeaderThatNobodyReplacesStandsAsideUntilItsWriteHasFinished() throws {
+    @Test func aSilentLeaderThatIsCutOffStepsDownWhenItsWriteHasFinished() throws {
         var trio = try Trio(seed: 7)
         let first = try trio.elect()
+        trio.cut = Set(trio.members.map { id($0) }).subtracting([id(first)])
         first.diskStalls = true
         let request = first.put("a", "1")
-        try trio.settle()
-        for _ in 0..<9 { try trio.tick() }
-        trio.cut = Set(trio.members.map { id($0) }).subtracting([id(first)])
-        for _ in 0..<11 { try trio.tick() }
-        #expect(first.takeReply(request) == nil)
-        let term = first.core.term
-        first.messages = []
-        for _ in 0..<50 {
-            first.tick()
-            try first.settle()
-        }
-        #expect(first.core.term == term)
-        #expect(first.messages.allSatisfy { $0.isStandingAside })
-        // Then its quorum check finds that it is alone.
+        for _ in 0..<50 { try trio.tick() }
         first.diskStalls = false
         for _ in 0..<30 { try trio.tick() }
-        #expect(first.core.leader == 0)
+        #expect(first.core.leader == 0 && first.takeReply(request) == nil)
     }
 
     /// The ticks that a commit of `db` takes on the leader and on the two followers, and who leads in the end.

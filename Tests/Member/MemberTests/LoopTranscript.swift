@@ -52,19 +52,20 @@ final class LoopTranscript {
     /// The orders of the current half of a turn.
     private var orders: [String] = []
 
-    /// A cluster at rest of so many members, led by a or by another one. `window` is the most that a has on its way through the log.
-    init(members: Int = 3, leader: String = "a", arguments: [String] = [], window: Int? = nil) throws {
+    /// A cluster at rest of so many members, led by a or by another one. The last two are ``StageLimits``.
+    init(
+        members: Int = 3, leader: String = "a", arguments: [String] = [], unapplied: Int? = nil, uncommitted: Int? = nil
+    ) throws {
+        var thresholds = MemberThresholds()
+        thresholds.stages = .small(unapplied: unapplied, uncommitted: uncommitted)
         let names = ["a", "b", "c"].prefix(members)
         let cluster = names.enumerated().map { "\($1)=http://127.0.0.1:\($0 + 1)" }.joined(separator: ",")
         let all = try names.enumerated().map { index, name in
-            try SimulatedMember(name: name, cluster: cluster, seed: UInt64(index + 1), arguments: arguments)
+            try SimulatedMember(
+                name: name, cluster: cluster, seed: UInt64(index + 1), arguments: arguments, thresholds: thresholds)
         }
         own = all[0]
         others = Array(all.dropFirst())
-        if let window {
-            (own.loop.pace.minimumWindow, own.loop.pace.uncommittedBytes) = (window, window / 8)
-            own.loop.requests = RequestQueue(pace: own.loop.pace)
-        }
         now = own.now
         own.actsUnasked = true
         (loop, work) = (own.loop, own.work)

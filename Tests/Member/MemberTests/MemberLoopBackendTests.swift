@@ -41,59 +41,20 @@ import Testing
 
     /// Otherwise a slow disk could fill the memory with what it has yet to commit. The clients hear in time that it takes too long.
     @Test func requestsWaitWhileTheBackendHasTooMuchToCommit() throws {
-        let transcript = try LoopTranscript(members: 1)
-        transcript.loop.pace.uncommittedBytes = 1
-        try transcript.check(
-            """
-            put a 1
-            ----
-            advance: put to the log
-
-            log
-            ----
-            advance: state to the log
-            settle: answer put a 1
-            nextCommit: commit
-
-            put b 1
-            ----
-            advance: put to the log
-
-            log
-            ----
-            advance: state to the log
-            settle: answer put b 1
-
-            put c 1
-            ----
-
-            wait 7000
-            ----
-            settle: answer put c 1 (etcdserver: request timed out)
-
-            put d 1
-            ----
-
-            backend
-            ----
-            nextCommit: commit
-            advance: put to the log
-            """)
-    }
-
-    /// A burst of five times the limit, which at a quarter of the limit for each sync would take 14 s.
-    @Test(arguments: [["wait 700", "log", "backend"], ["wait 700", "log"]])
-    func theLimitsCauseNoTimeoutsOnASlowDisk(round: [String]) throws {
-        let transcript = try LoopTranscript(members: 1)
-        transcript.loop.pace.uncommittedBytes = 20_000
-        let value = String(repeating: "v", count: 1_000)
-        let puts = (0..<100).map { "put k\($0) \(value)" }
-        var answers = try transcript.play(puts)
-        for _ in 0..<6 { for step in round { answers += try transcript.play([step]) } }
-        // By now the limit is exceeded if the backend is stalled.
-        answers += try transcript.play(["put late 1"])
-        for _ in 0..<3 { for step in round { answers += try transcript.play([step]) } }
-        #expect(answers == (puts + ["put late 1"]).map { "answer \($0)" })
+        let transcript = try LoopTranscript(members: 1, unapplied: 2_000, uncommitted: 2_000)
+        func play(_ step: String) throws -> [String] {
+            let value = String(repeating: "v", count: 2_000)
+            return try transcript.play([step.replacing(" 1", with: " " + value)]).map { $0.replacing(value, with: "1") }
+        }
+        // The first is being committed, the second waits for the next commit, the third is in the log, and the last waits for that.
+        var answers: [String] = []
+        for key in ["a", "b", "c", "d"] { for step in ["put \(key) 1", "log"] { answers += try play(step) } }
+        #expect(answers == ["answer put a 1", "answer put b 1"])
+        #expect(
+            try play("wait 7100") == ["c", "d"].map { "answer put \($0) 1 (etcdserver: request timed out)" })
+        for step in ["put e 1", "backend", "log", "backend"] { answers += try play(step) }
+        #expect(answers.last == "answer put e 1")
+        #expect(try transcript.own.contents().keys.sorted() == ["a", "b", "c", "e"])
     }
 
     /// The commit that completes a snapshot's data goes with it. The log gets its record when the file is on disk.

@@ -104,7 +104,7 @@ import Testing
             """)
     }
 
-    /// More than a window of them, which nobody will ever answer.
+    /// Nobody will ever answer them.
     @Test func lostProposalsHoldBackNoLaterOnes() throws {
         let transcript = try LoopTranscript(leader: "b")
         let value = String(repeating: "v", count: 1_000_000)

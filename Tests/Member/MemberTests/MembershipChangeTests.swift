@@ -543,21 +543,17 @@ extension SimulatedMember {
         #expect(follower.takeReply(write) != nil)
     }
 
-    /// They are more than a window, and the leader may be removed before there is room for the rest.
+    /// They exceed the room in the log, and the leader may be removed before there is room for the rest.
     @Test(arguments: [true, false])
     func writesThatWaitedForATransferLeaveTogether(succeeds: Bool) throws {
         let group = try Group()
         let (leader, target, follower) = (group.leader, group.followers[0], group.followers[1])
-        leader.loop.pace.minimumWindow = 1_000
-        leader.loop.pace.uncommittedBytes = 125
-        leader.loop.requests = RequestQueue(pace: leader.loop.pace)
+        leader.loop.requests.allowance = 1_000
         try leader.core.moveLeader(to: target.id, token: 5, now: leader.now)
         for key in 0..<5 { follower.put("\(key)", String(repeating: "v", count: 900)) }
-        follower.core.askForReceipt(of: 1)
         follower.turn()
         leader.take(.messages(exchange(&follower.messages, with: [])))
         leader.turn()
-        #expect(!leader.messages.contains { $0.type == .readIndexResponse }, "the follower would send more")
         let before = target.core.raft.basicStatus.lastIndex
         if !succeeds { (leader.messages, target.diskStalls, follower.diskStalls) = ([], true, true) }
         try group.tick(52)

@@ -7,7 +7,7 @@ struct RequestTimeoutTests {
     private static let puts = (0..<60).map { "put k\($0) " + String(repeating: "v", count: 900) }
 
     @Test func aBurstIsServedHoweverLongItTakes() throws {
-        let script = try LoopTranscript(members: 1, window: 2_000)
+        let script = try LoopTranscript(members: 1, unapplied: 1_000)
         let start = script.loop.now
         var answers = try script.play(Self.puts)
         for _ in 0..<200 where answers.count < Self.puts.count {
@@ -18,7 +18,7 @@ struct RequestTimeoutTests {
     }
 
     @Test func theRestOfABurstTimesOutTogetherWhenTheLogStandsStill() throws {
-        let script = try LoopTranscript(members: 1, window: 2_000)
+        let script = try LoopTranscript(members: 1, unapplied: 1_000)
         var served = try script.play(Self.puts)
         for _ in 0..<20 { for step in ["wait 500", "backend", "log"] { served += try script.play([step]) } }
         #expect(try script.play(["wait 6900"]).isEmpty)

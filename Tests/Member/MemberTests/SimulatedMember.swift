@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdApplier
 import EtcdBackend
 import EtcdBolt
+import EtcdBudget
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdDisk
@@ -26,6 +27,7 @@ final class SimulatedMember {
 
     let disk: MemoryDisk
     let configuration: MemberConfiguration
+    private let thresholds: MemberThresholds
     private(set) var opened: OpenedMember
     private(set) var loop: MemberLoop
     private(set) var stopsAsRemoved = false
@@ -77,6 +79,8 @@ final class SimulatedMember {
     var refusal: StartError?
     /// Whether orders for the log wait and none comes back.
     var diskStalls = false
+    /// The same for the orders for the backend, while the member acts unasked.
+    var databaseStalls = false
     /// If not, a leader's snapshot waits for ``runCommit()`` and ``finishCommit()``.
     var installsAtOnce = true
     /// The pairs that the member served first. It becomes ready only if it acts unasked.
@@ -91,7 +95,8 @@ final class SimulatedMember {
     /// A member called `name` of the cluster that `cluster` lists as `--initial-cluster` does.
     init(
         name: String = "default", cluster: String = "", disk: MemoryDisk = MemoryDisk(), seed: UInt64 = 1,
-        arguments: [String] = [], joining: (cluster: RunningCluster, own: Member)? = nil
+        arguments: [String] = [], joining: (cluster: RunningCluster, own: Member)? = nil,
+        thresholds: MemberThresholds = MemberThresholds(), rules: LoadRules = LoadRules()
     ) throws {
         var arguments = ["--name", name, "--data-dir", "data"] + arguments
         if !cluster.isEmpty {
@@ -104,10 +109,12 @@ final class SimulatedMember {
         }
         // To a server, zero means the default. Tests use it to keep no entries at all.
         if arguments.contains(["--snapshot-catchup-entries", "0"]) { parsed.snapshotCatchUpEntries = 0 }
+        parsed.loadRules = rules
         configuration = parsed
+        self.thresholds = thresholds
         self.disk = disk
         random = SplitMix64(seed: seed)
-        opened = try Self.open(parsed, disk, seed: random.next(), run: 1, joining: joining)
+        opened = try Self.open(parsed, disk, thresholds, seed: random.next(), run: 1, joining: joining)
         var pace = MemberLoop.Pace()
         // Comparisons of hashes would appear in every transcript that waits.
         pace.comparisonPause = 3_600_000
@@ -125,7 +132,8 @@ final class SimulatedMember {
     }
 
     private static func open(
-        _ configuration: MemberConfiguration, _ disk: MemoryDisk, seed: UInt64, run: UInt64,
+        _ configuration: MemberConfiguration, _ disk: MemoryDisk, _ thresholds: MemberThresholds, seed: UInt64,
+        run: UInt64,
         joining: (cluster: RunningCluster, own: Member)? = nil
     ) throws -> OpenedMember {
         var random = SplitMix64(seed: seed)
@@ -134,6 +142,7 @@ final class SimulatedMember {
             waitingForLock: { _ in }, raftLog: nil)
         // Small ones, so that a short test moves through several and a crash copies little.
         surroundings.logOptions.segmentSize = 1024
+        surroundings.thresholds = thresholds
         return try OpenedMember.open(configuration, surroundings, joining: joining)
     }
 
@@ -199,7 +208,8 @@ final class SimulatedMember {
             if !diskStalls { try workOnDisk() }
             if core.raft.hasReady || core.hasMoreToApply || !(logOrders.isEmpty || diskStalls) { continue }
             turn()
-            if !actsUnasked || diskStalls || loop.deadline > now && logOrders.isEmpty && backendOrders.isEmpty {
+            let isBackendAtRest = backendOrders.isEmpty || databaseStalls
+            if !actsUnasked || diskStalls || loop.deadline > now && logOrders.isEmpty && isBackendAtRest {
                 return
             }
         }
@@ -210,6 +220,7 @@ final class SimulatedMember {
         try writeLog()
         try synchronizeLog()
         if actsUnasked {
+            guard !databaseStalls else { return }
             try runCommit()
             try finishCommit()
         } else if wantsCommit && core.isLeader {
@@ -405,7 +416,7 @@ final class SimulatedMember {
         firstContents = nil
         end = nil
         (logOrders, batch, backendOrders, backendResults) = ([], nil, [], [])
-        opened = try Self.open(configuration, disk, seed: random.next(), run: runs)
+        opened = try Self.open(configuration, disk, thresholds, seed: random.next(), run: runs)
         loop = MemberLoop(opened.core, configuration, now: now, pace: loop.pace)
         work = Self.work(for: opened, configuration, disk)
     }
@@ -425,6 +436,17 @@ final class SimulatedMember {
         work.cancelDefragmentation()
         try opened.log.close()
         core.applier.backend.close()
+    }
+}
+
+extension StageLimits {
+    /// Those of a member with ample memory, except for the limits that are given.
+    static func small(unapplied: Int? = nil, forwarded: Int? = nil, uncommitted: Int? = nil) -> StageLimits {
+        var limits = StageLimits(MemoryBudget(bytes: .max))
+        limits.unapplied = unapplied ?? limits.unapplied
+        limits.forwarded = forwarded ?? limits.forwarded
+        limits.uncommitted = uncommitted ?? limits.uncommitted
+        return limits
     }
 }
 

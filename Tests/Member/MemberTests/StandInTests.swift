@@ -53,7 +53,6 @@ import Testing
         file.body = {
             let applied = leader.core.appliedIndex
             for _ in 0..<50 { try tick(trio, blocked: leader) }
-            // Far more than a window.
             for value in Array(repeating: String(repeating: "v", count: 1_000_000), count: 10) + ["2"] {
                 let request = follower.put("b", value)
                 try tick(trio, blocked: leader)

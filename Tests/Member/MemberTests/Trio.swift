@@ -1,4 +1,5 @@
 import EtcdBackend
+import EtcdBudget
 import EtcdRaftMessages
 import Testing
 
@@ -21,11 +22,16 @@ struct Trio {
         var carried: [UInt64: Int] = [:]
     }
 
-    init(seed: UInt64, names: [String] = ["a", "b", "c"], arguments: [String] = []) throws {
+    init(
+        seed: UInt64, names: [String] = ["a", "b", "c"], arguments: [String] = [],
+        thresholds: MemberThresholds = MemberThresholds(), rules: LoadRules = LoadRules()
+    ) throws {
         let cluster = names.enumerated().map { "\($1)=http://127.0.0.1:\($0 + 1)" }.joined(separator: ",")
         for (index, name) in names.enumerated() {
             members.append(
-                try SimulatedMember(name: name, cluster: cluster, seed: seed + UInt64(index), arguments: arguments))
+                try SimulatedMember(
+                    name: name, cluster: cluster, seed: seed + UInt64(index), arguments: arguments,
+                    thresholds: thresholds, rules: rules))
         }
         try settle()
     }

@@ -7,14 +7,12 @@ import Testing
     /// After a failure, a leader keeps in memory all that follows a snapshot on its way.
     @Test(arguments: [UInt64(5), 49, 50, 80])
     func onlyEntriesThatWereToBeKeptCountAsAFailure(next: UInt64) throws {
-        let archive = WALArchive(window: 1 << 20)
+        let archive = WALArchive(readBytes: 1 << 20)
         archive.add(repeatElement(1, count: 99), after: (1, 1))
         archive.notePurge(before: 50)
         // A member that leads by now wants older ones, too late.
         archive.notePurge(before: 5)
         #expect(archive.take(from: next, for: 2, maximumSize: .max).isEmpty)
-        #expect(archive.nextReads { _ in true }.isEmpty)
-        archive.judgeFeed(of: 2) { _ in true }
         let read = try #require(archive.nextReads { _ in true }.first).read
         archive.finish(read, for: 2, nil)
         #expect(archive.term(of: next - 1) == nil)

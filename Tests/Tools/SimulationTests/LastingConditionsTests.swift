@@ -17,12 +17,8 @@ import Testing
         "a long link": { $0.roundTrip >= 600_000 },
         "a leader's disk that stalls": { $0.stallsLeader && !$0.sparesLog },
         "a leader's db that stalls": { $0.stallsLeader && $0.sparesLog },
-        "a slow voter without pre-vote": { $0.sparesQuorum && $0.synchronization == 3_000_000 && !$0.hasPreVote },
-        "a slow voter that is silent": { $0.sparesQuorum && $0.synchronization == 3_000_000 && $0.hasSilentFollowers },
+        "a slow voter": { $0.sparesQuorum && $0.synchronization >= 1_200_000 },
         "followers that reach only the leader": { $0.splitsFollowers && $0.longestDisturbance > $0.electionTimeout },
-        "silent ones that do": {
-            $0.splitsFollowers && $0.hasSilentFollowers && $0.longestDisturbance > $0.electionTimeout
-        },
         "slow reads": { $0.disturbances == [.slowRead] && $0.longestDisturbance > $0.electionTimeout },
     ]
 

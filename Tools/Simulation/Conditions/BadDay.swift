@@ -38,7 +38,7 @@ final class BadDay {
         var later = (0..<random.below(3)).map { _ in [drawCrowd()] }
         if conditions.hasFlood { later.append(drawFlood()) }
         let leaseHolders = world.members + (random.one(in: 3) ? drawLeaseHolders() : [])
-        backlog.small += leaseHolders.count * Crowd.smallEntry
+        backlog += leaseHolders.count * Crowd.smallEntry
         // etcd carries many leases only on many streams.
         if conditions.stallsLeader || !progress.leader.machine.takesLeaseBatches {
             if leaseHolders.count > 2 * progress.keepAliveStreams, !conditions.stallsLeader {
@@ -117,14 +117,14 @@ final class BadDay {
             let least = conditions.bandwidth.map { Int64(4 * Crowd.smallEntry * 1_000_000 / $0) } ?? 0
             loop = .open(interval: max(least, conditions.synchronization / random.pick([1, 5, 20, 200])))
         }
-        if demand == .smallWrite { backlog.small += Self.requests.crowd * Crowd.smallEntry }
+        if demand == .smallWrite { backlog += Self.requests.crowd * Crowd.smallEntry }
         return add(demand, loop, on: drawMachines(), requests: Self.requests.crowd)
     }
 
     /// The flood, and a writer of small values on each member beside it.
     private func drawFlood() -> [Crowd] {
         let callers = random.pick([16, 150])
-        backlog.large = callers * LastingConditions.largeValue
+        backlog += callers * LastingConditions.largeValue
         let beside = Crowd.Loop.closed(callers: conditions.members, pause: 600)
         return [
             add(.largeWrite, .closed(callers: callers, pause: 600), on: drawMachines(), requests: Self.requests.flood),
@@ -142,7 +142,7 @@ final class BadDay {
     /// Between two of them, any small request has the time to finish.
     private func disturb(after delay: Int64) {
         let bounds = progress.bounds
-        let calm = max(bounds.smallWrite(backlog) + bounds.renewal(backlog), conditions.electionTimeout)
+        let calm = max(bounds.write(backlog) + bounds.renewal(backlog), conditions.electionTimeout)
         world.simulator.after(delay + random.within(calm...2 * calm)) { [self] in
             guard !isOver else { return }
             if world.simulator.now >= stallsAt {
@@ -196,13 +196,11 @@ final class BadDay {
 
     private func strike(_ disturbance: LastingConditions.Disturbance, for length: Int64) {
         world.recorder.note(.disturbed, 0, UInt64(length), 0, 0, "\(disturbance)")
-        // A leader that was paused for so long first listens for a successor, until the second tick at most.
-        let isLong = disturbance == .pause && length >= conditions.electionTimeout - 2 * conditions.heartbeat
-        if disturbance != .slowRead {
-            progress.holdUp(for: length + (isLong ? 2 * conditions.heartbeat : 0))
+        if disturbance != .slowRead { progress.holdUp(for: length) }
+        // The followers learn by its next heartbeat that a silent leader is back.
+        if disturbance == .hiccup, conditions.splitsFollowers {
+            progress.holdUp(for: length + conditions.synchronization + conditions.roundTrip / 2)
         }
-        // The leader stands aside, and its followers learn that it is back by its next heartbeat.
-        if disturbance == .hiccup, conditions.hidesSplit { progress.holdUp(for: length + conditions.roundTrip / 2) }
         for machine in world.members {
             // They do not all come back in the same instant.
             let own = length - random.within(0...20_000)

@@ -1,6 +1,9 @@
 import EtcdMemberCore
 
 /// What a cluster has to live with for a whole run. Times are in microseconds.
+///
+/// They are conditions under which etcd serves. Its members are silent while they sync, so a cluster keeps and elects leaders only if
+/// its election timeout is longer than its disks differ.
 struct LastingConditions {
     /// What strikes again and again, one at a time.
     enum Disturbance: CaseIterable {
@@ -41,17 +44,13 @@ struct LastingConditions {
     let hasFlood: Bool
     let segmentSize: Int
     let hasPreVote: Bool
-    /// Whether followers answer heartbeats only between their syncs, as those of etcd do.
-    let hasSilentFollowers: Bool
     /// Whether one half of the followers cannot reach the other, and hiccups strike only the leader between them.
     let splitsFollowers: Bool
-    /// Whether they never notice that, as they do not in the first seconds.
-    let hidesSplit: Bool
 
     init(seed: UInt64) {
         var random = SimulationRandom(seed: ~seed)
         members = random.pick([3, 3, 3, 5])
-        let sync: Int64 = random.pick([1, 5, 5, 20, 20, 200, 600, 1_200, 2_000]) * 1_000
+        synchronization = random.pick([1, 5, 5, 20, 20, 200, 600, 1_200, 2_000]) * 1_000
         roundTrip = random.pick([300, 2_000, 2_000, 60_000, 200_000, 600_000, 1_200_000])
         let thinLink = random.one(in: 4) ? random.pick([200_000, 1_000_000]) : nil
         disturbances = Disturbance.allCases.filter { _ in random.one(in: 4) }
@@ -59,31 +58,24 @@ struct LastingConditions {
         // A flood is felt where its bytes take time.
         bandwidth = thinLink ?? (hasFlood && seed.isMultiple(of: 2) ? 200_000 : nil)
         let hasShortSegments = !hasFlood && random.one(in: 3)
+        segmentSize = hasShortSegments ? 64 << 10 : 16 << 20
         stallsLeader = random.one(in: 4)
-        // A distant cluster elects in bounded time only if it is tuned as the manual advises, but must keep its leader without that.
-        heartbeat =
-            roundTrip > 200_000 && (stallsLeader || roundTrip > 600_000 || random.one(in: 2)) ? roundTrip : 100_000
-        let electionTimeout = 10 * heartbeat
-        longestDisturbance = disturbances.isEmpty ? 0 : random.pick([1, 3, 6]) * electionTimeout / 2
         sparesLog = random.one(in: 3)
         let hasQuickLeader = !stallsLeader && random.one(in: hasFlood ? 2 : 4)
         cutsLeader = stallsLeader && !sparesLog && random.one(in: 2)
         sparesQuorum = stallsLeader && random.one(in: 2)
         sparesLeader = hasQuickLeader || sparesQuorum
-        // A vote that takes longer than any election timeout is the hardest to wait for.
-        synchronization = sparesQuorum && random.one(in: 2) ? 3_000_000 : sync
-        // A silent quorum may be gone. A leader waits for it only if its own disk is as slow or the votes were, and for less than five
-        // election timeouts, which the syncs of a new segment would exceed.
-        let outwaitsSilence = !hasQuickLeader && synchronization + longestDisturbance < 5 * electionTimeout
-        // Among five, a slow successor rightly gives way to a quick member if a silent one might complete that one's quorum.
-        // And no leader gives way for its `db` to followers that do not report theirs.
-        hasSilentFollowers =
-            outwaitsSilence && (members == 3 || !sparesQuorum) && !(stallsLeader && sparesLog) && random.one(in: 3)
+        let hasHiccups = disturbances.contains(.hiccup)
         // Without it, Raft lets a member that misses heartbeats depose any leader and outrun any candidate.
-        hasPreVote = cutsLeader || hasSilentFollowers || random.one(in: 2)
-        splitsFollowers = !stallsLeader && hasPreVote && disturbances.contains(.hiccup) && random.one(in: 2)
-        hidesSplit = splitsFollowers && random.one(in: 2)
-        segmentSize = hasSilentFollowers ? 16 << 20 : hasShortSegments ? 64 << 10 : 2 << 20
+        hasPreVote = cutsLeader || random.one(in: 2)
+        splitsFollowers = !stallsLeader && hasPreVote && hasHiccups && random.one(in: 2)
+        // A distant cluster elects in bounded time only if it is tuned as the manual advises, but must keep its leader without that.
+        let isTuned = roundTrip > 200_000 && (stallsLeader || hasHiccups || roundTrip > 600_000 || random.one(in: 2))
+        // So must one whose disks are equally slow, since their members are silent together.
+        let disksDiffer = stallsLeader || hasQuickLeader || hasShortSegments || hasHiccups || roundTrip > 200_000
+        heartbeat = max(isTuned ? roundTrip : 100_000, disksDiffer ? synchronization : 0)
+        let timeouts: Int64 = hasHiccups && !splitsFollowers ? 1 : random.pick([2, 6, 12])
+        longestDisturbance = disturbances.isEmpty ? 0 : timeouts * 10 * heartbeat / 4
     }
 
     var electionTimeout: Int64 { 10 * heartbeat }
@@ -103,9 +95,9 @@ struct LastingConditions {
     var thresholds: DrawnThresholds {
         var thresholds = DrawnThresholds(segmentSize: segmentSize)
         guard hasFlood else { return thresholds }
-        thresholds.pace.uncommittedBytes /= Self.floodScale
-        thresholds.pace.minimumWindow /= Self.floodScale
-        thresholds.member.inflightBytes /= UInt64(Self.floodScale)
+        var stages = DrawnThresholds.usualStages
+        for limit in [\StageLimits.unapplied, \.forwarded, \.uncommitted] { stages[keyPath: limit] /= Self.floodScale }
+        thresholds.member.stages = stages
         thresholds.member.raft = (UInt64((512 << 10) / Self.floodScale), UInt64((64 << 20) / Self.floodScale), 512)
         return thresholds
     }
@@ -125,7 +117,6 @@ extension LastingConditions: CustomStringConvertible {
         if hasFlood { parts.append("a flood") }
         if splitsFollowers { parts.append("followers in two halves") }
         if !hasPreVote { parts.append("no pre-vote") }
-        if hasSilentFollowers { parts.append("followers that are silent while they sync") }
         return parts.joined(separator: ", ")
     }
 }

@@ -47,7 +47,7 @@ final class LeaseCrowd: SimulatedClient {
         } completion: { [self] reply in
             guard case .success = reply else {
                 // It may yet be granted.
-                let latest = progress.bounds.smallWrite(progress.backlog(since: sent))
+                let latest = progress.bounds.write(progress.backlog(since: sent))
                 return world.simulator.after(latest) { [self] in abandon(holder) }
             }
             world.recorder.note(.leaseGranted, -number, UInt64(lease), UInt64(ttl))

@@ -3,10 +3,7 @@ import EtcdLease
 /// How long things may take under lasting conditions, in microseconds, apart from the time for which the cluster is held up.
 struct ProgressBounds {
     /// The bytes of the writes that wait in the whole cluster.
-    struct Backlog {
-        var small = 0
-        var large = 0
-    }
+    typealias Backlog = Int
 
     /// For all the hand-overs between threads on a request's way.
     private static let turns: Int64 = 2_000
@@ -14,7 +11,7 @@ struct ProgressBounds {
     private static let leaseCheck: Int64 = 500_000
 
     private let conditions: LastingConditions
-    /// The bytes that may always be on their way through the log.
+    /// The bytes that may be on their way through the log.
     private let window: Int
     private let failoverGrace: Int64
     /// How many renewals of a stream may each wait for the last, as in etcd, because the leader takes no batches.
@@ -22,8 +19,8 @@ struct ProgressBounds {
 
     init(_ conditions: LastingConditions) {
         self.conditions = conditions
-        let pace = conditions.thresholds.pace
-        (window, failoverGrace) = (pace.minimumWindow, pace.failoverGrace * 1_000)
+        window = (conditions.thresholds.member.stages ?? DrawnThresholds.usualStages).unapplied
+        failoverGrace = conditions.thresholds.pace.failoverGrace * 1_000
     }
 
     private var sync: Int64 { conditions.synchronization }
@@ -38,64 +35,40 @@ struct ProgressBounds {
     /// for it to finish the sync that is under way and make another.
     private var trailing: Int64 { conditions.sparesQuorum ? 2 * sync + roundTrip : 0 }
 
-    /// A round of heartbeats, which a silent follower answers after its sync.
-    private var confirmation: Int64 { roundTrip + (conditions.hasSilentFollowers ? sync : 0) }
+    /// A round of heartbeats, which the leader sends after its sync, and a follower answers after its own.
+    private var confirmation: Int64 { roundTrip + 2 * sync }
 
     /// Entries queue on the way to the leader, on that to the followers, and there again ahead of the word that they are committed.
     private func queueing(_ bytes: Int) -> Int64 { 3 * conditions.transfer(bytes) }
 
-    /// What `bytes` that are ahead of a write add. Each full window may be a write of its own.
-    private func wait(behind bytes: Int) -> Int64 { Int64(bytes / window) * loneWrite + queueing(bytes) }
+    /// What `bytes` that are ahead of a write add. The log has room again whenever one of two writes is applied.
+    private func wait(behind bytes: Int) -> Int64 { Int64(2 * bytes / window) * loneWrite + queueing(bytes) }
 
-    /// However large a flood is, it adds two lone writes or 20 ms to a small request, and one batch on the links. A batch is four
-    /// minimum windows, or what a usual disk writes in the time of a sync: a minimum window in 10 ms.
-    private func wait(beside flood: Int) -> Int64 {
-        guard flood > 0 else { return 0 }
-        let batch = max(4, Int(sync / 10_000)) * window + LastingConditions.largeValue
-        return max(2 * loneWrite, 20_000) + queueing(min(flood, batch))
-    }
-
-    func smallWrite(_ backlog: Backlog) -> Int64 {
-        loneWrite + trailing + wait(behind: backlog.small) + wait(beside: backlog.large)
-    }
-
-    /// Values of a flood go four at a time at least, or as many as a usual disk writes in the quickest sync. A peer's sync is
-    /// timed in heartbeat intervals.
-    func largeWrite(_ backlog: Backlog) -> Int64 {
-        let batch = max(4, Int((sync * 3 / 4 - 2 * conditions.heartbeat) / 10_000)) * window
-        return smallWrite(backlog) + Int64(backlog.large / batch) * loneWrite + queueing(backlog.large)
-    }
+    func write(_ backlog: Backlog) -> Int64 { loneWrite + trailing + wait(behind: backlog) }
 
     /// A read waits for a round that is under way and then for its own: to the leader, from there to a quorum, and back. Then its
     /// member must have the entries that were committed, for which it finishes the sync that is under way and makes another.
     func read(_ backlog: Backlog) -> Int64 {
-        2 * (roundTrip + confirmation) + 2 * sync + trailing + Self.turns + queueing(backlog.small)
-            + wait(beside: backlog.large)
+        2 * (roundTrip + confirmation) + 2 * sync + trailing + Self.turns + queueing(backlog)
     }
 
     /// A renewal is a read at the leader, and may wait an eighth of that for others to share its batch.
     func renewal(_ backlog: Backlog) -> Int64 { renewalsInTurn * (read(backlog) * 9 / 8 + Self.turns) }
 
-    /// From a stall of the leader's disk until another leader has committed. A write comes within two heartbeats. Once a quorum
-    /// has it, the leader gives its disk an election timeout, or four times what that took, counted in heartbeats and with a new segment.
-    /// The election takes the candidate's and a voter's syncs, each after one that is under way, and the new leader writes an entry.
+    /// From a stall of the leader's disk until another leader has committed. A write comes within two heartbeats, and is overdue after two
+    /// more. The election takes the candidate's and a voter's syncs, each after one that is under way, and the new leader writes an entry.
     func replacement(_ backlog: Backlog) -> Int64 {
-        let quorum = smallWrite(backlog) - sync - roundTrip + newSegment + conditions.heartbeat
-        // A commit of `db` begins after a write and gets the request timeout. A follower's own comes after one that is under way.
-        let head = conditions.sparesLog ? quorum + 5_000_000 + 2 * conditions.electionTimeout : 0
-        let others = quorum + (conditions.sparesLog ? 4 * sync + 2 * conditions.heartbeat : 0)
-        let evidence =
-            head + others + max(conditions.electionTimeout, 4 * (others + conditions.heartbeat)) + conditions.heartbeat
         let election = 4 * sync + 2 * roundTrip
-        // The followers wait out their random delays, and first an election timeout if they are not told. The vote may be split twice.
-        let isUntold = conditions.cutsLeader || conditions.hasSilentFollowers
-        let delays = (isUntold ? 6 : 5) * conditions.electionTimeout + 3 * election
-        let timeouts = conditions.sparesLog && !isUntold ? 0 : delays
-        return 2 * conditions.heartbeat + evidence + timeouts + election + 2 * smallWrite(backlog)
+        // A commit of `db` begins after a write and gets the request timeout.
+        let transfer = write(backlog) + 5_000_000 + 2 * conditions.electionTimeout
+        // The followers wait out an election timeout and their random delays. The vote may be split twice.
+        let delays = 6 * conditions.electionTimeout + 3 * election
+        return 4 * conditions.heartbeat + newSegment + (conditions.sparesLog ? transfer : delays) + election
+            + 2 * write(backlog)
     }
 
     /// How long a request that was with a lost leader is waited for once the next one has committed.
-    func failover(_ backlog: Backlog) -> Int64 { max(failoverGrace, 2 * smallWrite(backlog)) }
+    func failover(_ backlog: Backlog) -> Int64 { max(failoverGrace, 2 * write(backlog)) }
 
     /// From the end of a lease's time until it is gone, if `count` leases may end with it. The leader may have applied its grant two
     /// syncs after the member that responded. It waits for renewals that it is confirming, and after a hold-up it waits an election
@@ -103,13 +76,13 @@ struct ProgressBounds {
     func revocation(among count: Int, wasHeldUp: Bool, _ backlog: Backlog) -> Int64 {
         let renewals = read(backlog) + (wasHeldUp ? conditions.electionTimeout : 0)
         let checks = Self.leaseCheck * Int64(1 + 2 * count / Lessor.revokesPerSecond)
-        return 2 * sync + renewals + checks + smallWrite(backlog)
+        return 2 * sync + renewals + checks + write(backlog)
     }
 
     /// The shortest TTL, in seconds, with which a lease must survive if it is renewed after each third of it. Its first renewal
     /// follows the response to its grant, and a disturbance may strike each of the two.
     func safeTTL(_ backlog: Backlog) -> Int64 {
-        let longest = smallWrite(backlog) + renewal(backlog) + 2 * conditions.longestDisturbance + newSegment
+        let longest = write(backlog) + renewal(backlog) + 2 * conditions.longestDisturbance + newSegment
         let replacement = conditions.stallsLeader ? replacement(backlog) : 0
         return max(3, 3 * max(longest, replacement, conditions.electionTimeout) / 2 / 1_000_000 + 1)
     }

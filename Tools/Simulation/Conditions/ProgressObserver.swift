@@ -23,8 +23,7 @@ final class ProgressObserver {
     var bounds: ProgressBounds
     /// Those of each member.
     var keepAliveStreams = KeepAliveStreams.usualCount
-    private var small = Gauge()
-    private var large = Gauge()
+    private var waitingBytes = Gauge()
     /// Requests without a response.
     private var waiting = 0
     private var readContexts: Set<[UInt8]> = []
@@ -74,9 +73,7 @@ final class ProgressObserver {
     }
 
     /// The largest backlog since `start`.
-    func backlog(since start: Mark) -> ProgressBounds.Backlog {
-        ProgressBounds.Backlog(small: small.peak(since: start.time), large: large.peak(since: start.time))
-    }
+    func backlog(since start: Mark) -> ProgressBounds.Backlog { waitingBytes.peak(since: start.time) }
 
     /// Demands that what has taken `time` is within its bound.
     func check(_ demand: Demand, took time: Int64, of bound: Int64, _ whose: @autoclosure () -> String) {
@@ -102,7 +99,7 @@ final class ProgressObserver {
     ) {
         guard let process = machine.process else { return world.recorder.violate("m\(machine.number) has ended") }
         let start = mark
-        count(demand, bytes)
+        count(bytes)
         waiting += 1
         world.recorder.note(.invoked, machine.number)
         process.later(0) { [self] in
@@ -110,27 +107,23 @@ final class ProgressObserver {
                 if !givesUp { judge(reply, to: demand, by: process, since: start) }
                 // A write that has timed out may still be on its way.
                 let lingers = (try? reply.get()) == nil ? process.core.settings.requestTimeout * 1_000 : 0
-                world.simulator.after(lingers) { [self] in count(demand, -bytes) }
+                world.simulator.after(lingers) { [self] in count(-bytes) }
                 waiting -= 1
                 completion(reply)
             }
         }
     }
 
-    private func count(_ demand: Demand, _ bytes: Int) {
-        guard bytes != 0 else { return }
-        if demand == .largeWrite { large.add(bytes, at: now) } else { small.add(bytes, at: now) }
-    }
+    private func count(_ bytes: Int) { if bytes != 0 { waitingBytes.add(bytes, at: now) } }
 
     private func judge(_ reply: MemberProcess.Reply, to demand: Demand, by process: MemberProcess, since start: Mark) {
         guard serves(process.machine) else { return }
         let backlog = backlog(since: start)
         let bound =
             switch demand {
-            case .largeWrite: bounds.largeWrite(backlog)
             case .read: bounds.read(backlog)
             case .renewal: bounds.renewal(backlog)
-            default: bounds.smallWrite(backlog)
+            default: bounds.write(backlog)
             }
         let place = { "on m\(process.machine.number) (\(process.core.isLeader ? "leader" : "follower"))" }
         let metFailover = stall != nil && start.time <= stall?.replaced?.time ?? .max
@@ -144,8 +137,7 @@ final class ProgressObserver {
         world.recorder.note(.failed, process.machine.number, 0, 0, 0, "\(error)")
         // Or it is lost with that leader, which a read never is.
         if metFailover, demand != .read || Self.timeouts.contains(error) { return }
-        // However long a flood is, it moves, and so a large write has no more cause to time out than a small one.
-        let allowed = (demand == .largeWrite ? bounds.smallWrite(backlog) : bound) + mark.heldUp - start.heldUp
+        let allowed = bound + mark.heldUp - start.heldUp
         world.recorder.check(
             Self.timeouts.contains(error) && allowed >= process.core.settings.requestTimeout * 1_000,
             "\(demand.rawValue) \(place()) has failed after \(now - start.time) µs, and may take \(allowed) µs: \(error)"

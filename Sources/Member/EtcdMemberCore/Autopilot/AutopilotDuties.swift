@@ -210,7 +210,7 @@ extension MemberCore {
 
     /// Whether the autopilot may count on this member.
     fileprivate var isFitForAutopilot: Bool {
-        !isDamaged && !diskIsStalled && !diskHasFailed && leader != 0
+        !isDamaged && disk == .working && leader != 0
             && committedIndex <= appliedIndex + Self.maximumLag
             && applier.cluster.members[settings.memberID]?.isStarted == true
     }

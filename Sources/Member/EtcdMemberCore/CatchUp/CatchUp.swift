@@ -7,12 +7,8 @@ extension MemberCore {
     /// The first entry that a follower can be sent.
     package var firstAvailableIndex: UInt64 { archive?.firstIndex ?? log.firstIndex }
 
-    package func isFedFromWAL(_ member: UInt64) -> Bool { archive?.isFed(member) == true }
-
     /// The last entry that would cost a follower too much, or fill its quota.
     package var lastEntryNotWorthSending: UInt64 { backlogLimit.lastTooOld }
-
-    package var keepsLogForSnapshot: Bool { transfers.neededFrom < .max }
 
     /// The entries up to `index` are about to be dropped from memory.
     func archiveEntries(through index: UInt64) {
@@ -29,7 +25,7 @@ extension MemberCore {
         let entries = survey.entries.dropFirst()
         archive.add(entries.lazy.map(\.term), after: (survey.firstIndex, first.term))
         for (index, entry) in zip((survey.firstIndex + 1)..., entries) {
-            backlogLimit.applied(index, bytes: entry.bytes, isCompacting: true)
+            backlogLimit.applied(index, bytes: entry.bytes)
         }
         limitArchive()
     }
@@ -40,8 +36,6 @@ extension MemberCore {
         let useless = max(backlogLimit.lastTooOld, applier.clusterForms.lastUnreadable)
         archive.forget(through: min(useless, transfers.neededFrom))
     }
-
-    func measureRoom() { room = quota.bytes > 0 ? UInt64(max(1, Int(quota.bytes) - comingFileSize)) : .max }
 
     private var comingFileSize: Int { applier.backend.fileSize + brake.committingBytes + applier.backend.pendingBytes }
 
@@ -68,17 +62,6 @@ extension MemberCore {
     private var firstNeededIndex: UInt64 {
         guard archive != nil, !isOnlyMember else { return .max }
         return max(firstAvailableIndex, min(backlogLimit.lastTooOld, transfers.neededFrom) + 1)
-    }
-
-    /// Members of etcd do not tell what they have applied, so their logs count. So does the log of one that the quorum may need.
-    func noteDigested(_ heartbeatResponse: Message) {
-        guard let archive, archive.isFeeding else { return }
-        let (member, told) = (heartbeatResponse.from, heartbeatResponse.commit)
-        archive.note(
-            digested: told > 0 && !standstill.lacksQuorum ? told : raft.status.progress[member]?.match ?? 0, by: member)
-        let room = heartbeatResponse.vote > 0 ? heartbeatResponse.vote : nil
-        // What follows a snapshot is always sent, or there would be no end of them.
-        archive.judgeFeed(of: member) { $0 > transfers.neededFrom || backlogLimit.isSafe(from: $0, room: room) }
     }
 }
 

@@ -5,7 +5,7 @@
 struct CommitProbes {
     /// In an election timeout, which is how late an entry may be applied and still be dated well.
     private static let probesPerTimeout: Int64 = 4
-    /// Longer than the contexts of reads and receipts.
+    /// Longer than the contexts of reads.
     private static let contextLength = 24
 
     /// Tells this run's probes from those of one with another monotonic clock.

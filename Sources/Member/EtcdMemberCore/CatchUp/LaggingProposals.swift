@@ -33,6 +33,6 @@ extension MemberCore {
         guard isLeader, let next = raft.nextIndex(of: member) else { return false }
         if let transfer = transfers.underWay[member] { return transfer.stage == .waiting }
         // Raft's order becomes a transfer only at the end of the turn.
-        return raft.isSendingSnapshot(to: member) || next < log.firstIndex && !isFedFromWAL(member)
+        return raft.isSendingSnapshot(to: member) || next < firstAvailableIndex
     }
 }

@@ -19,13 +19,9 @@ final class WALArchive: LogArchive {
         var entries: ArraySlice<Entry> = []
         var position: LogRead.Position?
         var isWanted = false
-        /// Whether the follower is known to have room.
-        var isSafe = false
-        /// The reads that the follower may still have in memory.
-        var undigested: [(last: UInt64, bytes: Int)] = []
     }
 
-    private let window: Int
+    private let readBytes: Int
     /// The first only gives the index and the term before the oldest entry.
     private var spans: [Span] = []
     private var feeds: [UInt64: Feed] = [:]
@@ -35,8 +31,8 @@ final class WALArchive: LogArchive {
     /// Whether the last read has failed for entries that were to be kept, as on a disk that is short of room.
     private(set) var hasFailed = false
 
-    /// - Parameter window: the bytes that a follower may have been sent beyond what it has applied.
-    init(window: Int) { self.window = window }
+    /// - Parameter readBytes: the bytes of one read. The next begins when Raft has sent them, so its window sets the pace.
+    init(readBytes: Int) { self.readBytes = readBytes }
 
     /// The oldest entry; nil if there is none.
     var firstIndex: UInt64? { spans.count > 1 ? spans[0].last + 1 : nil }
@@ -82,32 +78,12 @@ final class WALArchive: LogArchive {
 
     var isFeeding: Bool { !feeds.isEmpty }
 
-    func isFed(_ member: UInt64) -> Bool { feeds[member]?.isSafe == true }
-
-    /// `member` has applied the entries up to `index`.
-    func note(digested index: UInt64, by member: UInt64) { feeds[member]?.undigested.removeAll { $0.last <= index } }
-
-    /// Nothing is read for `member` before `isSafe` has accepted its next entry. If that refuses, Raft sends a snapshot.
-    func judgeFeed(of member: UInt64, isSafe: (UInt64) -> Bool) {
-        guard let next = feeds[member]?.next else { return }
-        if isSafe(next) {
-            feeds[member]?.isSafe = true
-        } else {
-            feeds[member] = nil
-            forget(through: next)
-        }
-    }
-
     /// The reads to begin now, each to be reported to ``finish(_:for:_:)``. A member is forgotten unless it still `lags`.
     func nextReads(lags: (UInt64) -> Bool) -> [(member: UInt64, read: LogRead)] {
         feeds = feeds.filter { lags($0.key) }
         return feeds.sorted { $0.key < $1.key }.compactMap { member, feed in
-            guard feed.isWanted, feed.isSafe, feed.undigested.reduce(0, { $0 + $1.bytes }) < window,
-                let span = span(with: feed.next),
-                reading.insert(member).inserted
-            else { return nil }
-            // A few reads make a window, so that the disk, the link and the follower work at the same time.
-            return (member, LogRead(feed.next...span.last, term: span.term, upTo: window / 8, from: feed.position))
+            guard feed.isWanted, let span = span(with: feed.next), reading.insert(member).inserted else { return nil }
+            return (member, LogRead(feed.next...span.last, term: span.term, upTo: readBytes, from: feed.position))
         }
     }
 
@@ -125,7 +101,6 @@ final class WALArchive: LogArchive {
             "the WAL has given other entries")
         guard var feed = feeds[member], feed.next == read.indexes.lowerBound else { return }
         (feed.entries, feed.position, feed.isWanted) = (result.entries[...], result.end, false)
-        feed.undigested.append((last.index, result.entries.reduce(0) { $0 + $1.encodedSize }))
         feeds[member] = feed
     }
 }

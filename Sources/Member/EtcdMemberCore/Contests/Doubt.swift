@@ -116,10 +116,10 @@ extension MemberLoop {
             if core.doubt.isOpen { carryOut(integrity.checkKeysIfDue(integrityFacts)) }
         }
         guard core.doubt.holdsResponses else {
-            return requests.finish(output, appliedIndex: core.appliedIndex, now: now, &pending.answers)
+            return requests.finish(output, core, now: now, &pending.answers)
         }
         var answers = Answers()
-        let hasMadeRoom = requests.finish(output, appliedIndex: core.appliedIndex, now: now, &answers)
+        let hasMadeRoom = requests.finish(output, core, now: now, &answers)
         let store = core.applier.store.publisher.latest()
         if core.doubt.hold(answers, at: store.currentRevision) {
             carryOut(

@@ -12,15 +12,6 @@ extension MemberLoop {
         package var compactionStep: Int?
         /// The bytes and records one step of a defragmentation copies.
         package var defragmentationPiece = Defragmentation.usualPiece
-        /// The bytes that the backend may have to commit before requests for the log wait for it. A quarter of
-        /// them makes a commit due, which is enough for its syncs to count for little.
-        package var uncommittedBytes = 32 << 20
-        /// After so many milliseconds at that limit the backend's disk counts as slow, and needs larger commits to keep up.
-        package var longestHold: Int64 = 1_000
-        /// The limit then, and that of the bytes on their way through the log: what a usual disk writes in a few seconds.
-        var maximumUncommittedBytes: Int { 8 * uncommittedBytes }
-        /// The bytes that may always be on their way through the log: two of Raft's messages, so that one follows the other.
-        package var minimumWindow = 1 << 20
         /// How many requests may wait for the log. etcd would need tens of gigabytes for as many.
         package var maximumWaiting = 1_000_000
         /// After this many batches in close succession, the only voter writes a commit index with the next entries.

@@ -44,7 +44,7 @@ package final class MemberLoop {
     private var deferral = CommitDeferral()
     /// What Raft has ordered, until the owner or a stand-in takes it.
     private var outgoing = Dispatch()
-    var requests: RequestQueue
+    var requests = RequestQueue()
     var reads = ReadWaiters()
     var renewals: LeaseRenewals
     var errands = Errands()
@@ -92,7 +92,6 @@ package final class MemberLoop {
         self.core = core
         self.now = now
         self.pace = pace
-        requests = RequestQueue(pace: pace)
         var intervals = DutyTimers.Intervals(heartbeat: Int64(configuration.heartbeatMilliseconds))
         if let pause = configuration.compaction.sleepMilliseconds { intervals.compaction = pause }
         if let pause = pace.purge { intervals.purge = pause }
@@ -110,8 +109,6 @@ package final class MemberLoop {
         integrity = Integrity(configuration.corruptionChecks)
         storeV2 = StoreV2Requests(configuration.v2)
         core.lastOverview = overview
-        // A stand-in may respond to a heartbeat before the first turn has got that far.
-        core.measureRoom()
     }
 
     // MARK: Input
@@ -140,7 +137,7 @@ package final class MemberLoop {
         case .keepAliveEnded(let stream): perform(.leases(.close(stream)))
         case .leasesAnswered(let ticket, let answers): finishErrand(ticket, .leases(answers))
         case .appended(let messages):
-            core.watchdog.written(messages, now: now)
+            core.logWrites.written(messages, now: now)
             schedule.noteWritten(messages)
             takeWritten()
             core.route(schedule.takeResponses(from: core.settings.memberID))
@@ -157,9 +154,7 @@ package final class MemberLoop {
         case .messages(let messages):
             if let sender = messages.first?.from { core.heard(from: sender, now: now) }
             for message in messages where !keepsBehindSnapshot(message) { receive(message) }
-        case .unreachable(let peer):
-            core.reportUnreachable(peer)
-            if peer == core.leader { requests.forgetFlights() }
+        case .unreachable(let peer): core.reportUnreachable(peer)
         case .gone(let peer):
             guard core.processEnded(of: peer, now: now) else { return }
             leaderAbsence.note(hasLeader: core.leader != 0, leaderEnded: true, now: now)
@@ -200,9 +195,14 @@ package final class MemberLoop {
     // MARK: A turn
 
     package func receive(_ message: Message) {
-        let losesLeader = message.isStandingAside && message.from == core.leader
-        if !takeForProposals(message), core.snapshotIntake.passes(message) { core.step(message) }
-        if losesLeader { leaderAbsence.note(hasLeader: core.leader != 0, leaderEnded: true, now: now) }
+        switch message.type {
+        // The writes that wait here come before a change of the members or of the leader.
+        case .propose where message.entries.contains(where: { $0.type != .normal }), .transferLeader:
+            if core.isLeader { proposeAll() }
+        case .propose: if requests.add(forwarded: message, to: core, now: now) { return }
+        default: break
+        }
+        if core.snapshotIntake.passes(message) { core.step(message) }
     }
 
     /// Runs everything that is due. The result is work for peers and for the log's disk, so it is carried out first.
@@ -224,13 +224,11 @@ package final class MemberLoop {
         noteTerm()
         requests.admit(core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace, &pending.answers)
         requests.propose(to: core, now: now, stamp: stamp)
-        core.measureRoom()
         core.process(now: now)
         swap(&applied, &core.output)
         if !hasBegun && pace.actsUnasked { begin() }
         // Before the store is used again: a stand-in must not overtake these.
         order(messages: exchange(&applied.messages, with: []), appends: applied.appends)
-        if core.applier.backend.pendingBytes <= pace.uncommittedBytes { core.digestedIndex = core.appliedIndex }
         if !applied.snapshotsToSend.isEmpty { outgoing.snapshots = snapshots(for: applied.snapshotsToSend) }
         if let refusal = applied.refusal { end = end ?? core.endReason(for: refusal) }
         if let end { outgoing.end = end }
@@ -246,7 +244,7 @@ package final class MemberLoop {
         deferral.leastBatches = pace.steadyBatches
         for append in appends {
             guard let passed = deferral.pass(append, now: now) else { continue }
-            core.watchdog.ordered(passed, now: now)
+            core.logWrites.ordered(passed, now: now)
             outgoing.appends.append(passed)
         }
         // A snapshot's record takes effect only in a log that knows its index to be committed.
@@ -299,8 +297,8 @@ package final class MemberLoop {
 
     /// The commit to begin now, if one is due. Call it after ``settle()``.
     package func nextCommit() -> Commit? {
-        core.applier.backend.dropLimits.bytesPerSync = requests.bytesPerSync
-        switch schedule.beginIfDue(core, now: now, bytes: pace.uncommittedBytes / 4) {
+        core.applier.backend.dropLimits.bytesPerSync = core.logWrites.bytesPerSync
+        switch schedule.beginIfDue(core, now: now, bytes: core.settings.stages.commitBytes) {
         case nil: return nil
         case .nothing(let waiters):
             release(waiters)
@@ -308,7 +306,6 @@ package final class MemberLoop {
             return nil
         case .commit(let job, let plan):
             if plan != nil { note(.triggersSnapshot(index: core.snapshotIndex)) }
-            if requests.isHeldBack { wantsTurn = true }
             return Commit(job: job, plan: plan)
         }
     }
@@ -364,6 +361,7 @@ package final class MemberLoop {
         pending.hasTicked = true
         renewals.clock.note(isCutOff: renewals.rounds.isCutOff(core, now: now))
         advanceFirstElection()
+        core.noteLoad(hasWaitingWrites: requests.isHeldBack, forwardedBytes: requests.forwardedBytes)
         pending.timedOutRequests += requests.expire(core, now: now, &pending.answers)
         expireReads()
         attendToRenewals()
@@ -376,11 +374,9 @@ package final class MemberLoop {
     /// The part of a tick that a stand-in does too.
     func tickRaft() {
         owesTick = true
-        core.commitWatchdog.delaysWrites = requests.isBackendFull
         renewals.rounds.begin(core, now: now)
         core.tick()
-        requests.askForReceiptAgain(core)
-        let forwarded = requests.expireQueued(now: now, timeout: core.settings.requestTimeout)
+        let forwarded = requests.expireForwarded(now: now, timeout: core.settings.requestTimeout)
         if forwarded > 0 { note(.forwardedProposalsExpired(forwarded)) }
     }
 
@@ -426,7 +422,7 @@ package final class MemberLoop {
     /// The member stops: everything that waits is answered.
     package func finish() -> Orders {
         defer { hasFinished = true }
-        requests.end(pace: pace, &pending.answers)
+        requests.end(&pending.answers)
         // First the work that finishing an errand would trigger.
         while !walks.isEmpty { walkLeases() }
         run { storeV2.end(&$0) }

@@ -32,9 +32,9 @@ extension MemberCore {
             return true
         }
         guard message.type == .heartbeat else { return false }
-        let since = undialledSince ?? watchdog.ticks
+        let since = undialledSince ?? ticks
         undialledSince = since
-        if watchdog.ticks - since >= Self.timeoutsToBeDialled * settings.electionTicks {
+        if ticks - since >= Self.timeoutsToBeDialled * settings.electionTicks {
             output.refusal = StartError(
                 "this member's log is older than what it has acknowledged, and the leader does not connect to it. If this directory "
                     + "is a clone of a running member's, leave it stopped. Otherwise make the peer URL in `etcdctl member list` lead "

@@ -195,15 +195,12 @@ extension MemberThread {
     }
 
     private func log(_ notice: DiskNotice, hasFailed: Bool) {
-        let file = if case .handingOverForDatabase = notice { "database" } else { "write-ahead log" }
-        let reason = hasFailed ? "its disk has failed" : "the disk of the \(file) is stalled"
+        let reason = hasFailed ? "its disk has failed" : "the disk of the database is stalled"
         switch notice {
         case .stalled(let milliseconds):
             logger.warning(
                 "the disk of the write-ahead log is stalled",
                 metadata: ["local-member-id": localID, "waited": .string("\(milliseconds)ms")])
-        case .standingAside:
-            logger.warning("handing over leadership since \(reason)", metadata: ["local-member-id": localID])
         case .handingOver(let target), .handingOverForDatabase(let target):
             logger.warning(
                 "handing over leadership since \(reason)",

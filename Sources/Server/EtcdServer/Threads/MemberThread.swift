@@ -244,6 +244,7 @@ final class MemberThread: @unchecked Sendable {
             peers.statuses.values.contains { $0.speaksOwnProtocol != true }
         }
         core.storeUse = loan
+        core.load = running.metrics.load
         loop.timeOfDay = { Clock.unixNanoseconds }
         connectToMembers()
         observation.noteKnownPeers(core.applier.cluster)
