@@ -181,7 +181,7 @@ let memberTargets = group(
     "Member",
     [
         library("EtcdLease", ["EtcdInvariants", "EtcdWireFormat"]),
-        library("EtcdWatch", ["EtcdInvariants", "EtcdWireFormat"]),
+        library("EtcdWatch", ["EtcdBudget", "EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdStoreV2", ["EtcdGoText", "EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdMembership", ["EtcdGoText", "EtcdRaftMessages", "EtcdStoreV2", crypto]),
         library(
@@ -243,7 +243,7 @@ let memberTargets = group(
         tests("BackupTests", ["EtcdBackup", "EtcdDataDirectory", "EtcdDisk", "EtcdObjectStore", "EtcdRaftMessages"]),
         tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat", "TestSupport"]),
         tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2", "TestSupport"]),
-        tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags", "EtcdGoText"]),
+        tests("ConfigurationTests", ["EtcdBudget", "EtcdConfiguration", "EtcdFlags", "EtcdGoText"]),
         tests(
             "ApplierTests",
             [
@@ -273,7 +273,7 @@ let memberTargets = group(
         tests("LeaseTests", ["EtcdLease", "EtcdWireFormat", "TestSupport"]),
         tests("PasswordTests", ["EtcdPassword"]),
         tests("AuthTests", ["EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdWireFormat", "TestSupport"]),
-        tests("WatchTests", ["EtcdWatch", "EtcdWireFormat", "TestSupport"]),
+        tests("WatchTests", ["EtcdBudget", "EtcdWatch", "EtcdWireFormat", "TestSupport"]),
     ])
 
 let networkTargets = group(
@@ -507,7 +507,7 @@ let commandsTargets = group(
                 "EtcdServices", "EtcdSnapshotTransfer", "EtcdZstd",
                 "EtcdBackup", "EtcdBackupStorage",
                 "EtcdCommandLine", "EtcdConfiguration", "EtcdFlags", "EtcdGateway", "EtcdInvariants",
-                "EtcdLogOutput", "EtcdProfiling", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
+                "EtcdLogOutput", "EtcdMetrics", "EtcdProfiling", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
             ],
             // A tenth of a put's processor time was the C library's allocator.
             ["jemalloc"]),

@@ -37,9 +37,8 @@ struct WatchWork {
         var options = WatchOptions(clusterID: member.clusterID, memberID: member.memberID)
         // Small, so that streams are set aside, responses split and scans shared in a short run.
         options.streamByteLimit = 2_048
-        options.sharedByteLimit = 6_000
         options.backlogResponses = 3
-        options.crowdByteLimit = 3_000
+        options.stallMilliseconds = 200
         options.responseByteLimit = 512
         options.fragmentBytes = 300
         options.maximumScans = 2

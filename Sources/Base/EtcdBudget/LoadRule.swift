@@ -11,7 +11,9 @@ package enum LoadRule: String, CaseIterable, Sendable {
 
     // MARK: Watchers
 
+    case laggingWatcher = "lagging-watcher"
     case stalledWatcher = "stalled-watcher"
+    case compactedHistory = "compacted-history"
 
     // MARK: The log and the disks
 
@@ -39,10 +41,21 @@ package enum LoadRule: String, CaseIterable, Sendable {
         case .stalledHolder:
             ("A client holds memory that others wait for, and makes no progress.", "It loses what it holds.")
 
+        case .laggingWatcher:
+            (
+                "A stream has 1 MiB unread and 128 more responses waiting, as in etcd, or the memory for events is used up.",
+                "Its watchers keep only their revisions, and catch up from the history."
+            )
         case .stalledWatcher:
             (
-                "A watcher holds events that it does not read, and others need the memory.",
-                "It falls back to its revision."
+                "A compaction is about to remove events that a watcher needs, and the memory for events is used up.",
+                "The largest holder that has read nothing for 2 s, and for longer than that watcher, loses its events. "
+                    + "Its watchers fall back to their revisions, and are cancelled if those are compacted."
+            )
+        case .compactedHistory:
+            (
+                "While watchers read what a compaction removes, `db` has grown by 64 MiB or a quarter of the room under the quota.",
+                "They are cancelled as compacted, so that the freed pages can be used again."
             )
 
         case .fullLog:

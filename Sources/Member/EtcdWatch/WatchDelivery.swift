@@ -1,5 +1,19 @@
 /// An encoded `WatchResponse` for a stream.
 package struct WatchDelivery: Sendable {
+    /// What a response is, as far as that decides how it is made again after its stream has lost it.
+    enum Content {
+        /// A watch was created or refused.
+        case answer
+        case cancellation
+        case progress(wasRequested: Bool)
+        /// All of a watcher's events from this revision up to some later one.
+        case events(from: Int64)
+        /// The beginning of such events.
+        case firstFragment(from: Int64)
+        /// Their continuation from this place.
+        case laterFragment(UnfinishedResponse)
+    }
+
     /// Where it goes.
     package var stream: WatchStreamID
     /// The watcher that it is for, -1 when it is for none or for all of the stream.
@@ -11,11 +25,13 @@ package struct WatchDelivery: Sendable {
     /// The response's events; one array shared by all watchers that were sent the same ones.
     package var body: [UInt8]
 
-    /// Whether it has events, and is no fragment.
-    var hasWholeEvents = false
+    var content = Content.answer
     /// The events that ``ColdRead`` has yet to make the body of, and no less than the length of that.
     var cold: ColdEvents?
     var coldBytes = 0
+
+    /// Whether it has events, and is no fragment.
+    var hasWholeEvents: Bool { if case .events = content { true } else { false } }
 
     /// The length of the encoded response.
     package var byteCount: Int { head.count + body.count }

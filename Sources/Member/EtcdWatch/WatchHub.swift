@@ -9,8 +9,8 @@
 /// The hub has one owner, no locks and no clock. Its responses come out of ``drainOutput()``, in order per stream.
 ///
 /// This is the place to begin reading the module. `WatchHubStreams.swift` has the clients' requests,
-/// `WatchHubCatchUp.swift` the scans, `WatchHubBacklog.swift` the slow clients, and `WatchHubFragments.swift`
-/// the responses that are sent in fragments.
+/// `WatchHubCatchUp.swift` the scans, `WatchHubBacklog.swift` the slow clients, `WatchHubEviction.swift` the stalled ones,
+/// and `WatchHubFragments.swift` the responses that are sent in fragments.
 package final class WatchHub {
     let options: WatchOptions
     var headers: HeaderEncoder
@@ -45,6 +45,9 @@ package final class WatchHub {
     /// Oldest first.
     var compacted: [CompactedHistory] = []
 
+    /// The owner's time, in milliseconds.
+    package var now: Int64 = 0
+
     /// The revision up to which synced watchers have got everything.
     package internal(set) var currentRevision: Int64
     /// The number of watchers that lag.
@@ -72,6 +75,9 @@ package final class WatchHub {
 
     /// The number of watchers.
     package var watcherCount: Int { table.count }
+
+    /// The memory that the backlogs of all streams take.
+    package var backlogBytes: Int { backlogMemory.bytes }
 
     /// Sets the Raft term that later responses carry.
     package func setTerm(_ raftTerm: UInt64) {
@@ -161,13 +167,12 @@ package final class WatchHub {
         currentRevision - revision > options.recentRevisions && revision > compacted.last?.through ?? 0
     }
 
-    /// Whether a stream takes events of `revision` now.
+    /// Whether a stream takes events of `revision` now. Other streams may have used up the memory since its last response.
     private func hasRoom(on stream: Int32, for revision: Int64) -> Bool {
-        guard !streams[Int(stream)].isHeld else { return false }
+        guard !streams[Int(stream)].isHeld, !blockIfOutOfRoom(stream) else { return false }
         // One response of a replay always has room, or live events that keep the stream full would starve it.
         guard isReplay(revision), streams[Int(stream)].bytesThroughReplay > 0 else { return true }
         return !streams[Int(stream)].isFull
-            && (streams[Int(stream)].watchers.count == 1 || streams[Int(stream)].pendingBytes <= allowance)
     }
 
     /// Adds `change` to the batch for every watcher of an index that it concerns.
@@ -230,12 +235,12 @@ package final class WatchHub {
                 cold.read(events, for: id)
                 let delivery = WatchDelivery(
                     stream: id, watchID: watchID, eventCount: events.count, head: lastHead.bytes, body: [],
-                    hasWholeEvents: true, cold: events, coldBytes: events.bytes)
+                    content: .events(from: first), cold: events, coldBytes: events.bytes)
                 send(delivery, on: stream)
                 continue
             }
             let (bytes, eventCount) = batch.body(of: slot, in: table, history: history)
-            queue(stream, watchID, head: lastHead.bytes, body: bytes, eventCount: eventCount, isWhole: true)
+            queue(.events(from: first), on: stream, watchID, head: lastHead.bytes, body: bytes, eventCount: eventCount)
         }
         batch.removeAll(in: &table)
     }

@@ -1,13 +1,16 @@
+import EtcdBudget
+
 // How responses get to a stream: at once, or through its backlog while its client has much to read.
 
 extension WatchHub {
     /// Puts a response into the output and counts it against its stream's limit.
     func queue(
-        _ stream: Int32, _ watchID: Int64, head: [UInt8], body: [UInt8] = [], eventCount: Int = 0, isWhole: Bool = false
+        _ content: WatchDelivery.Content, on stream: Int32, _ watchID: Int64, head: [UInt8], body: [UInt8] = [],
+        eventCount: Int = 0
     ) {
         guard let id = streams[Int(stream)].id else { return }
         let delivery = WatchDelivery(
-            stream: id, watchID: watchID, eventCount: eventCount, head: head, body: body, hasWholeEvents: isWhole)
+            stream: id, watchID: watchID, eventCount: eventCount, head: head, body: body, content: content)
         send(delivery, on: stream)
     }
 
@@ -16,7 +19,8 @@ extension WatchHub {
         guard let id = streams[Int(stream)].id else { return }
         let header = headers.header(revision: revision ?? currentRevision)
         let delivery = WatchDelivery(
-            stream: id, watchID: head.watchID, eventCount: 0, head: head.encoded(header: header), body: [])
+            stream: id, watchID: head.watchID, eventCount: 0, head: head.encoded(header: header), body: [],
+            content: head.canceled && !head.created ? .cancellation : .answer)
         if head.created, passEvents(with: delivery, on: stream) { return }
         guard !streams[Int(stream)].isHeld, streams[Int(stream)].held.isEmpty else {
             let place = goesFirst ? 0 : streams[Int(stream)].held.count
@@ -44,19 +48,30 @@ extension WatchHub {
         } else {
             emit(delivery, on: stream)
         }
-        if streams[Int(stream)].isFull, !backlogHasRoom(stream) { streams[Int(stream)].isBlocked = true }
+        blockIfOutOfRoom(stream)
     }
 
-    /// What a compaction would take may be any number of responses, up to half of the memory that other streams leave.
+    /// Blocks a full stream whose backlog takes no more. Returns whether the stream is blocked.
+    @discardableResult
+    func blockIfOutOfRoom(_ stream: Int32) -> Bool {
+        if streams[Int(stream)].isFull, !streams[Int(stream)].isBlocked, !backlogHasRoom(stream) {
+            streams[Int(stream)].flow = .blocked
+            options.ledger.note(.laggingWatcher)
+        }
+        return streams[Int(stream)].isBlocked
+    }
+
+    /// The number of responses is limited only while the history still has their events.
     func backlogHasRoom(_ stream: Int32) -> Bool {
-        let free = options.backlogByteLimit - backlogMemory.bytes
-        if streams[Int(stream)].backlog.count < options.backlogResponses { return free > 0 }
-        return !compacted.isEmpty && streams[Int(stream)].backlogMemory.bytes < free
+        guard options.rules.has(.laggingWatcher) else { return true }
+        guard backlogMemory.bytes < options.backlogByteLimit, streams[Int(stream)].flow != .evicted else {
+            return false
+        }
+        return streams[Int(stream)].backlog.count < options.backlogResponses || !compacted.isEmpty
     }
 
     func countInBacklog(_ delivery: WatchDelivery, of stream: Int32, _ change: Int) {
         backlogMemory.count(delivery, change)
-        streams[Int(stream)].backlogMemory.count(delivery, change)
         streams[Int(stream)].backlogBytes += change * delivery.charge
     }
 
@@ -64,7 +79,7 @@ extension WatchHub {
         output.append(delivery)
         setPendingBytes(streams[Int(stream)].pendingBytes + delivery.charge, of: stream)
         let pending = streams[Int(stream)].pendingBytes
-        streams[Int(stream)].isFull = pending > options.sharedByteLimit - pendingBytes && pending > allowance
+        streams[Int(stream)].isFull = pending > allowance
     }
 
     /// Sends the backlog of a stream that has room again. Returns whether room is left.
@@ -78,14 +93,18 @@ extension WatchHub {
             sent += 1
         }
         streams[Int(stream)].backlog.removeFirst(sent)
+        // The array may have grown long, and its capacity is not counted.
+        if streams[Int(stream)].backlog.isEmpty { streams[Int(stream)].backlog = [] }
         return !streams[Int(stream)].isFull
     }
 
-    /// What a stream may have unwritten whatever the others have.
-    var allowance: Int { min(options.streamByteLimit, options.crowdByteLimit / max(1, busyStreams)) }
+    /// What a stream may have unwritten. Events do not wait for the memory of responses, so a crowd of slow streams must not fill it:
+    /// together they may have as much unwritten as they may have in backlogs.
+    var allowance: Int { min(options.streamByteLimit, options.backlogByteLimit / max(1, busyStreams)) }
 
     func setPendingBytes(_ count: Int, of stream: Int32) {
         let before = exchange(&streams[Int(stream)].pendingBytes, with: count)
+        if before == 0 || count < before { streams[Int(stream)].lastProgress = now }
         pendingBytes += count - before
         busyStreams += count.signum() - before.signum()
     }

@@ -58,7 +58,7 @@ extension WatchHub {
         cancelCompacted(turn, compactedRevision: history.compactedRevision)
         if scans[turn].cursor <= end, indexes[scans[turn].index].members.count > 0 {
             // What is read goes out as one response.
-            let bytes = pendingBytes > options.crowdByteLimit ? min(byteBudget, allowance) : byteBudget
+            let bytes = pendingBytes > options.backlogByteLimit ? min(byteBudget, allowance) : byteBudget
             if scans[turn].fetch.take() == .done || history.isCached(from: scans[turn].cursor) {
                 try read(turn, through: end, history: history, byteBudget: bytes)
             } else {

@@ -1,4 +1,7 @@
+import EtcdBudget
+
 // How lagging watchers get what a compaction is about to take: it is read into their streams' backlogs, as far as those have room.
+// A client that keeps reading gets the rest too, from the view before the compaction.
 // etcd fills its own with every replay, so that live events wait behind it whether a compaction comes or not.
 
 /// The store as it was before a compaction.
@@ -6,6 +9,8 @@ struct CompactedHistory {
     var history: any WatchHistory
     /// The last revision to read from it.
     var through: Int64
+
+    func has(_ revision: Int64) -> Bool { revision <= through && revision >= history.compactedRevision }
 }
 
 extension WatchHub {
@@ -26,7 +31,12 @@ extension WatchHub {
     /// Releases the old views that are read no more, or cost too much. Returns the view for the next step: the newest one whose
     /// compactions the hub knows.
     package func follow(_ newest: any WatchHistory) -> (any WatchHistory)? {
-        while let old = compacted.first, !isReading(through: old.through) || !mayKeep(old.history, beside: newest) {
+        makeRoomForCompactedEvents()
+        while let old = compacted.first {
+            if isReading(old) {
+                if mayKeep(old.history, beside: newest) { break }
+                options.ledger.note(.compactedHistory)
+            }
             compacted.removeFirst()
         }
         return newest.compactedRevision > compactedRevision ? compacted.last?.history : newest
@@ -34,15 +44,22 @@ extension WatchHub {
 
     /// An old view keeps the pages that are freed, so the file may grow instead.
     private func mayKeep(_ old: any WatchHistory, beside newest: any WatchHistory) -> Bool {
+        guard options.rules.has(.compactedHistory) else { return true }
         let room = options.quota > 0 ? max(0, options.quota - old.fileSize) : .max
         return newest.fileSize - old.fileSize <= min(options.growthByteLimit, room / 4)
     }
 
-    /// Whether a watcher needs a revision up to this one, and does not wait for its client.
-    private func isReading(through revision: Int64) -> Bool {
-        func needs(_ list: WatcherList) -> Bool { list.members(in: table).contains { table[$0].needed <= revision } }
-        return currentRevision < revision || scans.contains { $0.cursor <= revision } || needs(waiting)
-            || streams.contains { !$0.isBlocked && ($0.unfinished?.revision ?? .max <= revision || needs($0.setAside)) }
+    /// Whether a watcher needs a revision of `old`, and does not wait for a stalled client.
+    private func isReading(_ old: CompactedHistory) -> Bool {
+        currentRevision < old.through || scans.contains { $0.cursor <= old.through }
+            || waiting.contains(in: table) { $0.needed <= old.through }
+            || streams.contains { !($0.isBlocked && isStalled($0)) && needs(old, on: $0) }
+    }
+
+    /// Whether a watcher that waits for room on `stream` continues with a revision of `old`.
+    func needs(_ old: CompactedHistory, on stream: WatchStream) -> Bool {
+        stream.unfinished.map { old.has($0.revision) } == true
+            || stream.setAside.contains(in: table) { old.has($0.needed) }
     }
 
     /// The view in which to read from `revision` on.

@@ -8,11 +8,17 @@ extension WatchHub {
         let limit = options.fragmentBytes - fragmentHead(slot, headerRevision: revision, isLast: false).count
         let withPrevious = table[slot].traits.contains(.previousKeyValue)
         var rest = table[slot].firstCell
+        func remainder() -> UnfinishedResponse {
+            let next = batch.change(at: rest)
+            return UnfinishedResponse(watcher: slot, revision: next.revision, sub: next.sub, headerRevision: revision)
+        }
         repeat {
+            let content: WatchDelivery.Content =
+                rest == table[slot].firstCell ? .firstFragment(from: remainder().revision) : .laterFragment(remainder())
             let count = batch.selectFragment(from: &rest, withPrevious: withPrevious, limit: limit, history: history)
             var delivery = WatchDelivery(
                 stream: id, watchID: table[slot].watchID, eventCount: count,
-                head: fragmentHead(slot, headerRevision: revision, isLast: rest < 0), body: [])
+                head: fragmentHead(slot, headerRevision: revision, isLast: rest < 0), body: [], content: content)
             if withPrevious, let events = batch.selectedColdEvents(history: history) {
                 cold.read(events, for: id)
                 (delivery.cold, delivery.coldBytes) = (events, events.bytes)
@@ -22,11 +28,15 @@ extension WatchHub {
             send(delivery, on: stream)
             if rest < 0 { return }
         } while !streams[Int(stream)].isBlocked
-        let next = batch.change(at: rest)
-        setAside(slot, needed: next.revision)
-        removeFromPlace(slot)
-        streams[Int(stream)].unfinished = UnfinishedResponse(
-            watcher: slot, revision: next.revision, sub: next.sub, headerRevision: revision)
+        suspend(remainder(), on: stream)
+    }
+
+    /// Leaves the rest of a response to be read from history when its stream has room.
+    func suspend(_ response: UnfinishedResponse, on stream: Int32) {
+        setAside(response.watcher, needed: response.revision)
+        removeFromPlace(response.watcher)
+        streams[Int(stream)].unfinished = response
+        streams[Int(stream)].unfinished?.fetch = nil
     }
 
     /// Whether a response that is in progress can continue with history up to this revision.
@@ -39,6 +49,10 @@ extension WatchHub {
         guard let stream = continuing.first, let response = streams[Int(stream)].unfinished,
             let id = streams[Int(stream)].id
         else { return }
+        guard !blockIfOutOfRoom(stream) else {
+            continuing.removeFirst()
+            return
+        }
         let slot = response.watcher
         let history = view(from: response.revision, newest: newest)
         guard history.compactedRevision <= response.revision else {
@@ -59,7 +73,8 @@ extension WatchHub {
         }
         table[slot].traits.insert(.busy)
         let head = fragmentHead(slot, headerRevision: response.headerRevision, isLast: next == nil)
-        queue(stream, table[slot].watchID, head: head, body: bytes, eventCount: eventCount)
+        queue(
+            .laterFragment(response), on: stream, table[slot].watchID, head: head, body: bytes, eventCount: eventCount)
         if let next {
             streams[Int(stream)].unfinished?.sub = next
             if !streams[Int(stream)].isBlocked { continuing.append(stream) }

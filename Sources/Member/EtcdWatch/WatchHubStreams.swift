@@ -144,7 +144,9 @@ extension WatchHub {
             guard watcher.traits.contains(.progressNotify), !watcher.traits.contains(.busy) else { continue }
             guard watcher.place == .index(UInt8(syncedIndex)), watcher.firstReport <= currentRevision else { continue }
             let header = headers.header(revision: currentRevision)
-            queue(stream, watchID, head: ResponseHead(watchID: watchID).encoded(header: header))
+            queue(
+                .progress(wasRequested: false), on: stream, watchID,
+                head: ResponseHead(watchID: watchID).encoded(header: header))
         }
     }
 
@@ -164,7 +166,7 @@ extension WatchHub {
     }
 
     func unblock(_ stream: Int32) {
-        let wasBlocked = exchange(&streams[Int(stream)].isBlocked, with: false)
+        let wasBlocked = exchange(&streams[Int(stream)].flow, with: .open) != .open
         if streams[Int(stream)].unfinished != nil {
             if wasBlocked { continuing.append(stream) }
         } else if wasBlocked || streams[Int(stream)].setAside.count > 0 {
@@ -210,7 +212,9 @@ extension WatchHub {
         streams[Int(stream)].progressRequested = false
         guard furthestReport(on: stream) <= currentRevision else { return }
         let head = ResponseHead(watchID: ResponseHead.noWatcher)
-        queue(stream, head.watchID, head: head.encoded(header: headers.header(revision: currentRevision)))
+        queue(
+            .progress(wasRequested: true), on: stream, head.watchID,
+            head: head.encoded(header: headers.header(revision: currentRevision)))
     }
 
     /// The first revision that a report to all watchers of the stream may name.

@@ -1,3 +1,5 @@
+import EtcdBudget
+
 /// The ids in a hub's responses, and its limits.
 package struct WatchOptions: Sendable {
     /// The cluster's id, in each response's header.
@@ -7,25 +9,21 @@ package struct WatchOptions: Sendable {
     /// A response of this size or more, in bytes, is split for a watcher that asked for fragments: etcd's request limit
     /// of 1.5 MiB and an allowance of 512 KiB.
     package var fragmentBytes = 2 << 20
-    /// When more bytes than this wait to be written on a stream, its watchers are set aside until only half as many
-    /// wait. This bounds the cost of a client that does not read.
+    /// When more bytes than this wait to be written on a stream, it is *full* until only half as many wait.
     package var streamByteLimit = 1 << 20
-    /// What all streams together may have unwritten beyond that, each at most half of what the others leave. A compaction cancels a
-    /// watcher that is set aside, so that is for clients that are far behind, not for a burst on a long link.
-    package var sharedByteLimit = 0
-    /// What the streams with unwritten bytes divide among them, if they are too many for ``streamByteLimit`` each. Events do not wait
-    /// for memory, so this keeps a crowd of slow watchers from taking that of other calls.
-    package var crowdByteLimit = 64 << 20
-    /// How many more responses a full stream keeps, where no compaction can take them. Replays get one until it comes.
+    /// How many more responses a full stream keeps in its *backlog*. It keeps any number of those that a compaction would take.
     package var backlogResponses = 0
-    /// The memory for those of all streams, in which events count once: etcd's 128 responses with the largest values.
+    /// The memory for the backlogs of all streams, in which events that several watchers get together count once.
     package var backlogByteLimit = 192 << 20
+    /// A client that has read nothing of its stream for this long is *stalled*. A link of 2 MB/s carries ``streamByteLimit`` and
+    /// the largest value in less.
+    package var stallMilliseconds: Int64 = 2_000
     /// By how much `db` may grow while lagging watchers read what a compaction removes: a few commits, and far less near the quota.
     package var growthByteLimit = 64 << 20
     /// The member's; 0 or less for none.
     package var quota = 0
-    /// Events that are more revisions behind than this are a *replay*. It gets none of ``sharedByteLimit`` on a stream with other
-    /// watchers, whose events would queue behind it. etcd sends a watcher as many revisions at once.
+    /// Events that are more revisions behind than this are a *replay*. It stays out of the backlog, where the events of other
+    /// watchers would queue behind it. etcd sends a watcher as many revisions at once.
     package var recentRevisions: Int64 = 1_000
     /// When a revision brings a batch over this many bytes of events, the next revision begins a new response, so that
     /// a busy applier does not make one giant response.
@@ -38,6 +36,9 @@ package struct WatchOptions: Sendable {
     /// The maximum number of watchers of a hub; a slot is a 32-bit number, and a row with its key takes about 200
     /// bytes.
     package var maximumWatchers = 16 << 20
+    package var rules = LoadRules()
+    /// Where the hub notes the rules that it applies.
+    package var ledger = LoadLedger()
 
     /// The default limits for the member with these ids.
     package init(clusterID: UInt64, memberID: UInt64) {

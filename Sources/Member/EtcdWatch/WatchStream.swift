@@ -1,5 +1,14 @@
 /// A watch stream of a client, with its watchers.
 struct WatchStream {
+    enum Flow {
+        /// It takes responses, if only into its backlog.
+        case open
+        /// The backlog has no room. Its watchers are set aside as events come up for them.
+        case blocked
+        /// It has lost its backlog to others, and gets none until its client reads again.
+        case evicted
+    }
+
     /// The server's id for it; nil for a free row.
     var id: WatchStreamID?
     /// The watchers' rows by watch id.
@@ -8,17 +17,17 @@ struct WatchStream {
     var nextID: Int64 = 0
     /// The bytes delivered and not yet reported as written.
     var pendingBytes = 0
+    /// Since when the client has taken none of those, in milliseconds.
+    var lastProgress: Int64 = 0
     /// Whether more than the limit is pending. Further responses wait in the backlog.
     var isFull = false
     var backlog: [WatchDelivery] = []
-    /// What the backlog takes on the wire, and in memory.
+    /// What the backlog takes on the wire.
     var backlogBytes = 0
-    var backlogMemory = BacklogMemory()
     /// What is unwritten up to the end of the last response of a replay.
     var bytesThroughReplay = 0
     var isTurnOfLongestReplay = false
-    /// Whether the backlog has no room either; its watchers are set aside as events come up for them.
-    var isBlocked = false
+    var flow = Flow.open
     /// The watchers that wait for the stream to become writable.
     var setAside = WatcherList()
     /// How many of its watchers are not synced.
@@ -35,6 +44,7 @@ struct WatchStream {
     /// Responses to requests, which wait until the stream takes more.
     var held: [WatchDelivery] = []
 
+    var isBlocked: Bool { flow != .open }
     /// Whether nothing new is sent: the client has much to read, or is in the middle of a response.
     var isHeld: Bool { isBlocked || unfinished != nil }
 

@@ -68,6 +68,12 @@ struct WatcherList {
         count -= 1
     }
 
+    func contains(in table: WatcherTable, where isWanted: (Watcher) -> Bool) -> Bool {
+        var slot = first
+        while slot >= 0, !isWanted(table[slot]) { slot = table[slot].nextMember }
+        return slot >= 0
+    }
+
     /// The members, for a loop that changes the list.
     func members(in table: WatcherTable) -> [Int32] {
         var slots: [Int32] = []

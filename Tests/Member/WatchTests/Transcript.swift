@@ -7,7 +7,7 @@ import Testing
 ///
 /// | command | what it does |
 /// | --- | --- |
-/// | `limits stream=N shared=N response=N fragment=N scans=N` | the hub's limits, before anything else |
+/// | `limits stream=N response=N fragment=N scans=N` | the hub's limits, before anything else |
 /// | `watch s=1 key=a [end=b] [start=N] [asked=N] [id=N] [prev] [noput] [nodelete] [progress] [fragment]` | asks to watch; opens the stream; `end=0` is everything from the key on, an empty key is `key=` |
 /// | `open s=1` | |
 /// | `cancel s=1 id=N`, `refuse s=1 reason=WORD`, `close s=1` | |
@@ -96,7 +96,6 @@ struct Transcript {
 
     private mutating func setLimits(_ fields: [String: String]) {
         options.streamByteLimit = fields["stream"].flatMap(Int.init) ?? options.streamByteLimit
-        options.sharedByteLimit = fields["shared"].flatMap(Int.init) ?? options.sharedByteLimit
         options.responseByteLimit = fields["response"].flatMap(Int.init) ?? options.responseByteLimit
         options.fragmentBytes = fields["fragment"].flatMap(Int.init) ?? options.fragmentBytes
         options.maximumScans = fields["scans"].flatMap(Int.init) ?? options.maximumScans

@@ -1,3 +1,4 @@
+import EtcdBudget
 import Testing
 
 @testable import EtcdWatch
@@ -24,11 +25,13 @@ extension WatchHub {
     private var store = TestStore()
     private let stream = WatchStreamID(0)
 
-    private mutating func paused(_ start: Start, _ kind: Kind, room: Int = 1 << 20, quota: Int = 0) throws -> WatchHub {
+    private mutating func paused(
+        _ start: Start, _ kind: Kind, room: Int = 1 << 20, quota: Int = 0, without rules: Set<LoadRule> = []
+    ) throws -> WatchHub {
         var options = WatchOptions(clusterID: 1, memberID: 1)
         (options.streamByteLimit, options.recentRevisions, options.fragmentBytes) = (500, 5, 500)
         (options.backlogResponses, options.backlogByteLimit) = (5, room)
-        options.quota = quota
+        (options.quota, options.rules) = (quota, LoadRules(without: rules))
         let puts = ["a", "b", "c"].map { (key: $0, value: Optional(String(repeating: "v", count: 100))) }
         store.apply(puts)
         if [.cold, .coldFragments].contains(kind) { store.coldKeys = [[0x61], [0x63]] }
@@ -47,6 +50,7 @@ extension WatchHub {
         }
         if start == .beforeTheCompaction { hub.create(request, on: stream) }
         try settle(hub)
+        hub.now += options.stallMilliseconds
         hub.compact(&store, at: store.currentRevision)
         return hub
     }
@@ -91,6 +95,14 @@ extension WatchHub {
         let hub = try paused(.beforeTheCompaction, .plain, quota: quota)
         store.fileSize += growth
         #expect(try read(hub).last?.canceled == !isServed)
+        #expect(hub.options.ledger.times(.compactedHistory) == (isServed ? 0 : 1))
+    }
+
+    @Test mutating func withoutItsRuleAnOldViewKeepsItsPagesBeyondTheQuota() throws {
+        let hub = try paused(.beforeTheCompaction, .plain, quota: 4_000, without: [.compactedHistory])
+        store.fileSize += 5_000
+        _ = hub.follow(store)
+        #expect(hub.readsCompactedHistory)
     }
 
     /// As on a follower that applies both in one turn.

@@ -6,7 +6,7 @@ import Testing
     @Test(arguments: [1, 30, 300])
     func slowWatchersGetEverythingWithinOneBound(count: Int) throws {
         var options = WatchOptions(clusterID: 1, memberID: 1)
-        (options.streamByteLimit, options.crowdByteLimit) = (10_000, 100_000)
+        (options.streamByteLimit, options.backlogByteLimit) = (10_000, 100_000)
         let hub = WatchHub(options: options, currentRevision: 1)
         var store = TestStore()
         var (unread, events) = ([Int](repeating: 0, count: count), 0)
@@ -25,7 +25,7 @@ import Testing
                 unread[Int(delivery.stream.rawValue)] += delivery.byteCount
                 events += delivery.eventCount
             }
-            try #require(unread.reduce(0, +) < 2 * options.crowdByteLimit + 1_500 * count)
+            try #require(unread.reduce(0, +) < 2 * options.backlogByteLimit + 1_500 * count)
             for stream in unread.indices where round >= 200 && stream % 10 == round % 10 {
                 hub.streamWritten(WatchStreamID(UInt64(stream)), bytes: exchange(&unread[stream], with: 0))
             }
@@ -95,10 +95,10 @@ import Testing
     }
 
     /// As on a long link, live events are always on their way, and more of them than a replay may have.
-    @Test(arguments: [0, 64_000])
-    func aLongReplayEndsBesideLiveEventsThatNeverPause(sharedByteLimit: Int) throws {
+    @Test(arguments: [500, 64_000])
+    func aLongReplayEndsBesideLiveEventsThatNeverPause(streamByteLimit: Int) throws {
         var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
-        (options.streamByteLimit, options.sharedByteLimit) = (500, sharedByteLimit)
+        options.streamByteLimit = streamByteLimit
         (options.backlogResponses, options.recentRevisions) = (8, 5)
         let value = String(repeating: "v", count: 1_000)
         for _ in 0..<10 { store.apply([("q", value)]) }
@@ -127,7 +127,7 @@ import Testing
     @Test(arguments: [1, 20], [3, 150] as [Int64])
     func replaysHoldUpNoOtherWatcherOfTheirStream(replays: Int, behind: Int64) throws {
         var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
-        (options.streamByteLimit, options.sharedByteLimit, options.recentRevisions) = (1_000, 64_000, 100)
+        (options.streamByteLimit, options.backlogResponses, options.recentRevisions) = (1_000, 128, 100)
         for _ in 0..<3_000 { store.apply([("old", String(repeating: "v", count: 100))]) }
         for _ in 0..<behind { store.apply([("late", "v")]) }
         let (hub, stream) = (WatchHub(options: options, currentRevision: store.currentRevision), WatchStreamID(0))
@@ -139,7 +139,7 @@ import Testing
         hub.openStream(stream)
         watch("live", id: 1, from: 0)
         for number in 0..<replays { watch("old", id: 10 + Int64(number), from: 2) }
-        var (events, unread): ([Int64: Int], Int) = ([:], 0)
+        var events: [Int64: Int] = [:]
         for round in 1...10_000 where events[9 + Int64(replays), default: 0] < 3_000 || hub.slowWatcherCount > 0 {
             if round == 3 { watch("late", id: 2, from: 3_002) }
             while try hub.catchUpStep(history: store, byteBudget: 1_000) {}
@@ -148,13 +148,16 @@ import Testing
                 hub.commit(
                     revision: store.currentRevision, changes: store.posted(after: hub.currentRevision), history: store)
             }
-            for delivery in hub.drainOutput() {
-                events[delivery.watchID, default: 0] += delivery.eventCount
-                unread += delivery.byteCount
+            var bytes = 0
+            while hub.outputCount > 0 {
+                let deliveries = hub.drainOutput()
+                for delivery in deliveries { events[delivery.watchID, default: 0] += delivery.eventCount }
+                let written = deliveries.reduce(0) { $0 + $1.charge }
+                hub.streamWritten(stream, bytes: written)
+                bytes += written
             }
-            if round <= 20 { try #require(events[1] == round && unread < 16_000) }
+            if round <= 20 { try #require(events[1] == round && bytes < 16_000) }
             if round == 60 { #expect(events[2] == Int(behind)) }
-            hub.streamWritten(stream, bytes: exchange(&unread, with: 0))
         }
         #expect((0..<replays).allSatisfy { events[10 + Int64($0)] == 3_000 })
     }

@@ -1,3 +1,4 @@
+import EtcdBudget
 import TestSupport
 import Testing
 
@@ -10,6 +11,20 @@ import Testing
         var schedule = WatchSchedule(seed: seed)
         for _ in 0..<400 { try schedule.step() }
         try schedule.finish()
+    }
+
+    @Test func evictionsLoseAndRepeatNothing() throws {
+        var evictions = 0
+        for seed in UInt64(1)...20 {
+            var schedule = WatchSchedule(seed: seed, isShortOfMemory: true)
+            for _ in 0..<300 {
+                try schedule.step()
+                try schedule.pressForMemory()
+            }
+            try schedule.finish()
+            evictions += schedule.evictions
+        }
+        #expect(evictions > 20)
     }
 }
 
@@ -53,7 +68,9 @@ private struct WatchSchedule {
     /// The watchers that wait for the next fragment of a response, by stream.
     private var underWay: [UInt64: Name] = [:]
 
-    init(seed: UInt64) {
+    var evictions: Int { hub.options.ledger.times(.stalledWatcher) }
+
+    init(seed: UInt64, isShortOfMemory: Bool = false) {
         self.seed = seed
         random = SplitMix64(seed: seed)
         var options = WatchOptions(clusterID: 7, memberID: 8)
@@ -61,10 +78,14 @@ private struct WatchSchedule {
         options.responseByteLimit = [10, 100, 1 << 20].randomElement(using: &random) ?? 10
         options.fragmentBytes = [80, 150, 1 << 20].randomElement(using: &random) ?? 80
         options.maximumScans = [1, 2, 8].randomElement(using: &random) ?? 1
-        options.sharedByteLimit = [0, 0, 2_000].randomElement(using: &random) ?? 0
+        options.stallMilliseconds = [1, 20].randomElement(using: &random) ?? 1
         options.recentRevisions = [0, 5, 1_000].randomElement(using: &random) ?? 0
         options.backlogResponses = [0, 2, 128].randomElement(using: &random) ?? 0
-        options.backlogByteLimit = [1_000, 1 << 20].randomElement(using: &random) ?? 0
+        options.backlogByteLimit = [1_000, 4_000, 1 << 20].randomElement(using: &random) ?? 0
+        if isShortOfMemory {
+            (options.streamByteLimit, options.backlogResponses, options.stallMilliseconds) = (60, 128, 1)
+            options.backlogByteLimit = Int.random(in: 600...3_000, using: &random)
+        }
         if Bool.random(using: &random) { store.coldKeys = [[0x62], [0x64]] }
         hub = WatchHub(options: options, currentRevision: 1)
     }
@@ -72,6 +93,7 @@ private struct WatchSchedule {
     mutating func step() throws {
         let stream = UInt64.random(in: 1...4, using: &random)
         let id = WatchStreamID(stream)
+        hub.now += 1
         switch Int.random(in: 0..<100, using: &random) {
         case 0..<35: change(revisions: Int.random(in: 1...3, using: &random), posted: true)
         case 35..<40: change(revisions: Int.random(in: 1...3, using: &random), posted: false)
@@ -100,6 +122,17 @@ private struct WatchSchedule {
         try receive()
     }
 
+    /// Stalls a client, or compacts a little further, which leaves most evicted watchers their history.
+    mutating func pressForMemory() throws {
+        if Int.random(in: 0..<4, using: &random) == 0 { stalled.insert(UInt64.random(in: 1...4, using: &random)) }
+        if Int.random(in: 0..<4, using: &random) == 0 {
+            hub.compact(&store, at: min(store.currentRevision, store.compactedRevision + 2))
+        }
+        _ = hub.follow(store)
+        try hub.catchUpStep(history: store, byteBudget: 100)
+        try receive()
+    }
+
     /// Lets every client read on and every watcher catch up, then compares all of them.
     mutating func finish() throws {
         hub.gap(currentRevision: store.currentRevision)
@@ -115,7 +148,7 @@ private struct WatchSchedule {
         #expect(hub.slowWatcherCount == 0, "seed \(seed): every watcher catches up in the end")
         #expect(hub.watcherCount == watchers.count)
         _ = hub.follow(store)
-        #expect(hub.compacted.isEmpty && hub.backlogMemory.bytes == 0)
+        #expect(hub.compacted.isEmpty && hub.backlogBytes == 0)
         for name in watchers.keys { try check(name, through: store.currentRevision, "at the end") }
     }
 
@@ -211,7 +244,7 @@ private struct WatchSchedule {
             let (created, compacted) = try #require(request)
             let start = created.startRevision == 0 ? response.revision + 1 : created.startRevision
             watchers[name] = Expectation(
-                request: created, start: start, isOwedAll: start >= compacted && hub.options.backlogByteLimit > 1_000)
+                request: created, start: start, isOwedAll: start >= compacted && hub.options.backlogByteLimit > 4_000)
         } else if response.canceled {
             #expect(watchers[name] != nil)
             if response.compactRevision != 0 {

@@ -323,23 +323,6 @@ import Testing
             """)
     }
 
-    @Test func aStreamIsNotSetAsideWhileItTakesLessThanHalfOfWhatAllShare() throws {
-        try Transcript.check(
-            """
-            limits stream=100 shared=1000
-            watch s=1 key=a
-            stall s=1
-            put a a-value-that-is-rather-long-for-the-limit-of-the-stream-which-is-only-a-hundred-bytes
-            put a 2
-            state
-            ----
-            s1 w0 created rev=1
-            s1 w0 rev=2 : put a=a-value-that-is-rather-long-for-the-limit-of-the-stream-which-is-only-a-hundred-bytes@2
-            s1 w0 rev=3 : put a=2@3
-            revision 3, 1 streams, 1 watchers, 0 slow, 2 events sent
-            """)
-    }
-
     @Test func onlyTheWatchersWithEventsAreSetAside() throws {
         try Transcript.check(
             """

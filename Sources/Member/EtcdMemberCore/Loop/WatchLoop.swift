@@ -100,6 +100,7 @@ package final class WatchLoop {
     package var watcherCount: Int { hub.watcherCount }
     /// The watchers that have yet to read from the store what they missed.
     package var slowWatcherCount: Int { hub.slowWatcherCount }
+    package var backlogBytes: Int { hub.backlogBytes }
     package var splitCount: Int { hub.splitCount }
     package var readsCompactedHistory: Bool { hub.readsCompactedHistory }
 
@@ -114,6 +115,7 @@ package final class WatchLoop {
     /// A turn begins at `now`, in milliseconds. Responses carry Raft's `term`.
     package func wake(at now: Int64, term: UInt64) {
         self.now = now
+        hub.now = now
         hub.setTerm(term)
     }
 

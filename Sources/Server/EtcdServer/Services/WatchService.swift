@@ -10,7 +10,7 @@ import Synchronization
 
 /// `etcdserverpb.Watch`.
 final class WatchService: Sendable {
-    /// ``WatchOptions/sharedByteLimit``. Half of it is a burst of 300 values of 100 KB, or some seconds of a long link.
+    /// What a stream may have unread, and what the short queues of all streams may hold together.
     static let unwrittenLimit = 64 << 20
     /// ``WatchOptions/backlogResponses``, as in etcd.
     static let backlogResponses = 128

@@ -45,7 +45,8 @@ final class MemberThreads {
             segmentBegan: { backend.send(.prepareSegment($0)) },
             failed: { failure.stop("failed to write the write-ahead log", $0) })
         watch = WatchThread(
-            publisher: opened.core.applier.store.publisher, readers: watchReaders, status: status, metrics: metrics)
+            publisher: opened.core.applier.store.publisher, readers: watchReaders, status: status, metrics: metrics,
+            budget: configuration.memoryBudget)
     }
 
     func start(
@@ -61,7 +62,7 @@ final class MemberThreads {
             unixMilliseconds: Clock.unixMilliseconds)
         var options = WatchOptions(clusterID: opened.clusterID, memberID: opened.memberID)
         options.fragmentBytes = fragmentBytes
-        options.sharedByteLimit = WatchService.unwrittenLimit
+        options.rules = configuration.loadRules
         options.backlogResponses = WatchService.backlogResponses
         options.quota = opened.core.applier.backend.dropLimits.quota
         others = [

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdBudget
 import EtcdInvariants
 import EtcdMVCC
 import EtcdMemberCore
@@ -24,9 +25,6 @@ final class WatchThread: Sendable {
         case stop
     }
 
-    /// Commits that wait for this thread are dropped beyond this many bytes; the watchers then read what they missed from
-    /// the store.
-    private static let backlogLimit = 64 << 20
     /// This many handovers may wait for the event loops. Beyond that the loops are behind, and further commits are held
     /// and delivered together.
     private static let handOversAhead = 8
@@ -36,6 +34,11 @@ final class WatchThread: Sendable {
     private let mailbox = Mailbox<Event>()
     private let publisher: StorePublisher
     private let readers: JobQueue
+    /// The memory for events. The streams' backlogs have all of it but ``backlogLimit``.
+    private let memory: Int
+    /// Commits that wait for this thread are dropped beyond this many bytes; the watchers then read what they missed from
+    /// the store. They have a part to themselves, or stalled clients would make all watchers lag.
+    private var backlogLimit: Int { memory / 4 }
     private let backlog = Atomic<Int>(0)
     private let missed = Atomic<Bool>(false)
     /// The handovers that the event loops have yet to carry out.
@@ -51,7 +54,10 @@ final class WatchThread: Sendable {
     /// Set while the thread runs. It belongs to whoever holds the mailbox.
     nonisolated(unsafe) private var run: Run?
 
-    init(publisher: StorePublisher, readers: JobQueue, status: MemberStatus, metrics: MemberMetrics) {
+    init(
+        publisher: StorePublisher, readers: JobQueue, status: MemberStatus, metrics: MemberMetrics, budget: MemoryBudget
+    ) {
+        memory = budget[.events]
         self.readers = readers
         self.publisher = publisher
         self.status = status
@@ -77,7 +83,8 @@ final class WatchThread: Sendable {
             if bytes > Self.heavyBytes { mailbox.send(.release(commits)) }
             return false
         }
-        if backlog.load(ordering: .relaxed) + bytes > Self.backlogLimit {
+        if backlog.load(ordering: .relaxed) + bytes > backlogLimit {
+            metrics.load.note(.laggingWatcher)
             missed.store(true, ordering: .sequentiallyConsistent)
             mailbox.send(.release(commits))
             return false
@@ -138,6 +145,8 @@ final class WatchThread: Sendable {
     ///   default.
     func start(_ options: WatchOptions, progressEvery interval: Int64) -> ServiceThread {
         ServiceThread("etcd-watch") { [self] in
+            var options = options
+            (options.backlogByteLimit, options.ledger) = (memory - backlogLimit, metrics.load)
             let loop = WatchLoop(
                 options, currentRevision: publisher.latest().currentRevision,
                 compactedRevision: publisher.latest().compactedRevision, now: Clock.milliseconds,
@@ -155,6 +164,8 @@ final class WatchThread: Sendable {
         private let thread: WatchThread
         private var streams: [WatchStreamID: WatchStreamHandler] = [:]
         private(set) var held = HeldCommits()
+        /// What the ledger was last told of the memory for events.
+        private var notedBytes = 0
 
         init(_ loop: WatchLoop, _ thread: WatchThread) {
             self.loop = loop
@@ -241,8 +252,16 @@ final class WatchThread: Sendable {
             thread.metrics.store.watchers.set(loop.watcherCount)
             thread.metrics.store.watchStreams.set(loop.streamCount)
             thread.metrics.store.slowWatchers.set(loop.slowWatcherCount)
+            noteMemory()
             for read in orders.reads { Self.submit(read, for: thread) }
             if !orders.deliveries.isEmpty { deliver(orders.deliveries) }
+        }
+
+        private func noteMemory() {
+            let bytes = loop.backlogBytes + thread.backlog.load(ordering: .relaxed)
+            guard bytes != notedBytes else { return }
+            notedBytes = bytes
+            thread.metrics.load.note(used: bytes, of: .events)
         }
 
         private static func submit(_ read: ColdRead, for thread: WatchThread) {
