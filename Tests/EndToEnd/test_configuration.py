@@ -337,7 +337,8 @@ def test_unusual_settings_found_the_same_cluster(member_with, flags):
 def test_the_highest_values_overflow_nothing(member_with):
     """People write them for "no limit" and "never"."""
     numbers = ("max-request-bytes", "max-txn-ops", "compaction-batch-limit", "backend-batch-limit", "quota-backend-bytes",
-               "snapshot-count", "snapshot-catchup-entries", "max-wals", "auth-token-ttl", "auto-compaction-retention")
+               "snapshot-count", "snapshot-catchup-entries", "max-wals", "auth-token-ttl", "auto-compaction-retention",
+               "memory-budget-bytes")
     durations = ("raft-read-timeout", "raft-write-timeout", "grpc-keepalive-interval", "grpc-keepalive-timeout",
                  "watch-progress-notify-interval", "corrupt-check-time", "warning-apply-duration")
     member: Member = member_with(

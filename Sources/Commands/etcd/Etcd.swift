@@ -7,6 +7,7 @@ import EtcdFlags
 import EtcdGateway
 import EtcdInvariants
 import EtcdLogOutput
+import EtcdMetrics
 import EtcdProfiling
 import EtcdProxy
 import EtcdRelease
@@ -158,7 +159,9 @@ struct Etcd {
 
     /// Reads `arguments`, the environment and the configuration file.
     static func request(_ arguments: [String]) throws(InvalidConfiguration) -> MemberConfiguration.Request {
-        try MemberConfiguration.parse(arguments: arguments, environment: try environment(), readFile: contents(ofFile:))
+        try MemberConfiguration.parse(
+            arguments: arguments, environment: try environment(), processMemory: MemoryLimit.ofProcess,
+            readFile: contents(ofFile:))
     }
 
     private static func configuration() -> MemberConfiguration {
@@ -232,7 +235,7 @@ struct Etcd {
             entry += 1
             let repaired = String(cString: text)
             let parts = repaired.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            guard parts.count == 2, parts[0].hasPrefix("ETCD_") else { continue }
+            guard parts.count == 2, ["ETCD_", "SWIFT_ETCD_"].contains(where: parts[0].hasPrefix) else { continue }
             guard String(validatingCString: text) != nil else {
                 throw InvalidConfiguration("the environment variable \(parts[0]) is not UTF-8 text")
             }

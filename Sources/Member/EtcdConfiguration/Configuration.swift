@@ -45,7 +45,9 @@ package struct MemberConfiguration: Sendable {
     package var maximumClusterVersion: ClusterVersion
     /// The largest backend file in bytes; a negative number means no limit.
     package var quotaBackendBytes: Int64
-    package var memoryBudget = MemoryBudget(bytes: 4 << 30)
+    /// What load can make the member hold.
+    package var memoryBudget: MemoryBudget
+    /// All of them, unless a test has switched some off.
     package var loadRules = LoadRules()
     package var maxTxnOperations: Int
     package var maxRequestBytes: Int
@@ -127,9 +129,11 @@ package struct MemberConfiguration: Sendable {
     }
 
     /// Reads the command line (without the program's name), the environment, and the file that one of them names.
-    /// - Parameter readFile: the bytes of the file at a path, or the reason why there are none.
+    /// - Parameters:
+    ///   - processMemory: the bytes that the process may use. The default is for callers that serve no clients.
+    ///   - readFile: the bytes of the file at a path, or the reason why there are none.
     package static func parse(
-        arguments: [String], environment: [String: String],
+        arguments: [String], environment: [String: String], processMemory: Int = 8 << 30,
         readFile: (String) -> Result<[UInt8], InvalidConfiguration> = {
             .failure(InvalidConfiguration("open \($0): no such file or directory"))
         }
@@ -172,7 +176,10 @@ package struct MemberConfiguration: Sendable {
             }
             notes.append(.fileLoaded(path))
         }
-        var configuration = MemberConfiguration(settings)
+        var configuration = MemberConfiguration(settings, processMemory: processMemory)
+        #if DEBUG
+            configuration.loadRules = LoadRules(environment: environment, settings)
+        #endif
         if !path.isEmpty { refuseIgnoredProtection(arguments: arguments, environment: environment, file: settings) }
         guard settings.mistakes.isEmpty else { throw InvalidConfiguration(settings.mistakes) }
         configuration.notes = notes + ConfigurationNote.notes(settings, configuration)
@@ -185,7 +192,7 @@ package struct MemberConfiguration: Sendable {
     /// etcd's default quota: 2 GiB.
     private static let defaultQuotaBytes: Int64 = 2 << 30
 
-    private init(_ settings: Settings) {
+    private init(_ settings: Settings, processMemory: Int) {
         name = settings.text("name")
         let directory = settings.text("data-dir")
         dataDirectory = directory.isEmpty ? "\(name).etcd" : directory
@@ -206,6 +213,7 @@ package struct MemberConfiguration: Sendable {
         quotaBackendBytes = quota == 0 ? Self.defaultQuotaBytes : quota
         maxTxnOperations = settings.number("max-txn-ops")
         maxRequestBytes = settings.number("max-request-bytes")
+        memoryBudget = MemoryBudget(settings, processMemory: processMemory, maxRequestBytes: maxRequestBytes)
         autoCompaction = AutoCompaction(settings)
         let interval = settings.milliseconds("backend-batch-interval")
         backendBatchMilliseconds = interval == 0 ? 100 : Int(interval)

@@ -20,6 +20,9 @@ extension MemberConfiguration {
         .signed(
             "quota-backend-bytes", 0,
             "Backend size in bytes at which the NOSPACE alarm is raised and writes are refused; 0 means 2 GiB."),
+        .signed(
+            "memory-budget-bytes", 0,
+            "Memory that load can make the member hold, in bytes; 0 means half of the machine's or container's."),
         .text("backend-bbolt-freelist-type", "map", "Freelist type of the backend: 'array' or 'map'.")
             .formerly("experimental-backend-bbolt-freelist-type")
             .withoutEffect("free pages are always indexed by size, like etcd's 'map' freelist"),

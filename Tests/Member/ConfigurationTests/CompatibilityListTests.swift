@@ -232,6 +232,7 @@ import Testing
         if name == "scrub-interval" { return "only here: etcd has no checksums to verify" }
         if name == "max-cluster-version" { return "only here: an etcd holds the cluster at its own version" }
         if name == "v2-allow-anonymous" { return "only here: etcd 3.4 serves v2 keys whether or not auth is enabled" }
+        if name == "memory-budget-bytes" { return "only here: etcd does not bound its memory" }
         if name == "event-loops" { return "only here: etcd has GOMAXPROCS" }
         if name.hasPrefix("autopilot") { return "only here: etcd has no autopilot" }
         if name == "grpc-gateway-errors" {

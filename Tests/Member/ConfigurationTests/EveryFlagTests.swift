@@ -15,7 +15,7 @@ import Testing
         "heartbeat-interval": "50", "host-whitelist": "a,b", "initial-cluster": "default=http://localhost:2380",
         "log-format": "console", "log-level": "warn", "log-outputs": "stdout",
         "log-rotation-config-json": #"{"maxsize": 7}"#, "metrics": "extensive",
-        "max-cluster-version": "3.5",
+        "max-cluster-version": "3.5", "memory-budget-bytes": "268435456",
         "raft-read-timeout": "7s", "raft-write-timeout": "7s", "tls-max-version": "TLS1.3",
         "tls-min-version": "TLS1.3", "experimental-enable-v2v3": "", "logger": "zap",
         "self-signed-cert-validity": "3",

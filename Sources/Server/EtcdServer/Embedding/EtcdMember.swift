@@ -3,6 +3,7 @@ import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdFlags
 import EtcdMembership
+import EtcdMetrics
 import EtcdRPC
 import EtcdRPCClient
 import Logging
@@ -141,7 +142,8 @@ public final class EtcdMember: Sendable {
         let arguments = flags.sorted { $0.key < $1.key }.map { "--\($0.key)=\($0.value)" }
         let request: MemberConfiguration.Request
         do {
-            request = try MemberConfiguration.parse(arguments: arguments, environment: [:])
+            request = try MemberConfiguration.parse(
+                arguments: arguments, environment: [:], processMemory: MemoryLimit.ofProcess)
         } catch {
             throw .configuration(error.mistakes.map(\.text))
         }

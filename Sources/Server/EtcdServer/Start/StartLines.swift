@@ -88,6 +88,7 @@ enum StartLines {
             "max-wals": .stringConvertible(configuration.maxWALs),
             "max-snapshots": .stringConvertible(configuration.maxSnapshots),
             "quota-backend-bytes": .stringConvertible(configuration.quotaBackendBytes),
+            "memory-budget-bytes": .stringConvertible(configuration.memoryBudget.bytes),
             "max-request-bytes": .stringConvertible(configuration.maxRequestBytes),
             "max-learners": .stringConvertible(configuration.maximumLearners),
             // The stage that etcd 3.6 and later enforce, whatever the flag says.
