@@ -4,15 +4,30 @@ import Synchronization
 package final class LoadLedger: Sendable {
     private struct State {
         var times: [LoadRule: Int] = [:]
+        var lastApplied: [LoadRule: Duration] = [:]
         var used: [MemoryBudget.Part: Int] = [:]
     }
 
     private let state = Mutex(State())
+    private let clock: @Sendable () -> Duration
 
-    package init() {}
+    /// - Parameter clock: monotonic. Only ``rules(appliedWithin:)`` depends on it.
+    package init(clock: @escaping @Sendable () -> Duration = { .zero }) { self.clock = clock }
 
     /// `rule` has delayed, refused or ended something.
-    package func note(_ rule: LoadRule) { state.withLock { $0.times[rule, default: 0] += 1 } }
+    package func note(_ rule: LoadRule) {
+        state.withLock {
+            $0.times[rule, default: 0] += 1
+            $0.lastApplied[rule] = clock()
+        }
+    }
+
+    /// The rules that were noted in the `span` that ends now. A call asks only once it has proved slow, so other calls pay nothing.
+    package func rules(appliedWithin span: Duration) -> [LoadRule] {
+        let start = clock() - span
+        let lastApplied = state.withLock { $0.lastApplied }
+        return LoadRule.allCases.filter { rule in lastApplied[rule].map { $0 >= start } ?? false }
+    }
 
     package func times(_ rule: LoadRule) -> Int { state.withLock { $0.times[rule] ?? 0 } }
 

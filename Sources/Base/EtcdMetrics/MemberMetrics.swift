@@ -18,7 +18,7 @@ package final class MemberMetrics: Sendable {
     package let process: ProcessMetrics
     package let audit: AuditMetrics
     package let autopilot: AutopilotMetrics
-    package let load = LoadLedger()
+    package let load = LoadLedger { [start = ContinuousClock.now] in ContinuousClock.now - start }
     private let scrapes: ScrapeMetrics
 
     /// - Parameter extensive: whether the time of each call is noted (etcd's `--metrics=extensive`).

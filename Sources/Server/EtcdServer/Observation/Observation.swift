@@ -19,10 +19,11 @@ struct Observation: Sendable {
     /// What `configuration` asks for.
     init(_ configuration: MemberConfiguration, logger: Logger) {
         metrics = MemberMetrics(extensive: configuration.monitoring.isExtensive)
+        metrics.show(configuration.memoryBudget)
         slow = SlowRequests(
             applyLimit: configuration.monitoring.slowApplyNanoseconds,
             callLimit: configuration.monitoring.slowCallNanoseconds,
-            metrics: metrics.server, logger: logger)
+            metrics: metrics, logger: logger)
         reads = ReadObservation(metrics, slow)
         tracer =
             configuration.tracing.isEnabled

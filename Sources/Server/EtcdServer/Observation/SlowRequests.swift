@@ -1,12 +1,13 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdBudget
 import EtcdGoText
 import EtcdMetrics
 import EtcdRPC
 import Logging
 import Synchronization
 
-/// Logs requests that took longer than they should, with etcd's lines.
+/// Logs requests that took longer than they should, with etcd's lines and the rules for load that applied meanwhile.
 final class SlowRequests: Sendable {
     /// How many lines are written per second. Further ones are counted, and the next line says how many there were. A
     /// disk that hangs makes every request slow.
@@ -23,13 +24,15 @@ final class SlowRequests: Sendable {
     /// The same for a whole call (etcd's `--warning-unary-request-duration`).
     let callLimit: Int64
     private let slowApplies: Counter
+    private let load: LoadLedger
     private let logger: Logger
     private let allowance = Mutex(Allowance())
 
-    init(applyLimit: Int64, callLimit: Int64, metrics: ServerMetrics, logger: Logger) {
+    init(applyLimit: Int64, callLimit: Int64, metrics: MemberMetrics, logger: Logger) {
         self.applyLimit = applyLimit
         self.callLimit = callLimit
-        slowApplies = metrics.slowApplies
+        slowApplies = metrics.server.slowApplies
+        load = metrics.load
         self.logger = logger
     }
 
@@ -39,20 +42,22 @@ final class SlowRequests: Sendable {
         var index: Int64
         /// The read itself; for a read in chunks, until its length was known.
         var read: Int64
+
+        var total: Int64 { index + read }
     }
 
     /// An entry took too long.
     func noteApply(took: Int64, request: String, reply: Applier.Reply) {
-        note(reply, fields(took, "", request))
+        note(reply, took: took, fields(took, "", request))
     }
 
     /// A read took too long.
     func noteRead(_ stages: ReadStages, prefix: String, request: String, reply: Applier.Reply) {
-        note(reply, fields(stages, prefix, request))
+        note(reply, took: stages.total, fields(stages, prefix, request))
     }
 
     private func fields(_ stages: ReadStages, _ prefix: String, _ request: String) -> Logger.Metadata {
-        var fields = fields(stages.index + stages.read, prefix, request)
+        var fields = fields(stages.total, prefix, request)
         fields["stage"] = stages.index > stages.read ? "read_index" : "read"
         fields["read_index"] = .string(GoDuration.text(nanoseconds: stages.index))
         fields["read"] = .string(GoDuration.text(nanoseconds: stages.read))
@@ -67,7 +72,7 @@ final class SlowRequests: Sendable {
         ]
     }
 
-    private func note(_ reply: Applier.Reply, _ fields: Logger.Metadata) {
+    private func note(_ reply: Applier.Reply, took: Int64, _ fields: Logger.Metadata) {
         slowApplies.add()
         var fields = fields
         switch reply {
@@ -78,7 +83,7 @@ final class SlowRequests: Sendable {
             fields["response"] = ""
             fields["error"] = .string(error.message)
         }
-        warn("apply request took too long", fields)
+        warn("apply request took too long", took: took, fields)
     }
 
     /// A read that is sent in chunks took too long until its length was known, or until it failed.
@@ -91,7 +96,7 @@ final class SlowRequests: Sendable {
             fields["response"] = ""
             fields["error"] = .string(error.message)
         }
-        warn("apply request took too long", fields)
+        warn("apply request took too long", took: stages.total, fields)
     }
 
     /// Where the time of a write went, in nanoseconds.
@@ -105,11 +110,12 @@ final class SlowRequests: Sendable {
     func noteWrite(_ path: String, peer: String, _ stages: Stages) {
         let all = [("queue", stages.queue), ("sync", stages.sync), ("apply", stages.apply)]
         guard let slowest = all.max(by: { $0.1 < $1.1 }) else { return }
+        let took = all.reduce(0) { $0 + $1.1 }
         warn(
-            "request was slow",
+            "request was slow", took: took,
             [
                 "method": .string(path), "remote": .string(peer), "stage": .string(slowest.0),
-                "took": .string(GoDuration.text(nanoseconds: all.reduce(0) { $0 + $1.1 })),
+                "took": .string(GoDuration.text(nanoseconds: took)),
                 "queue": .string(GoDuration.text(nanoseconds: stages.queue)),
                 "sync": .string(GoDuration.text(nanoseconds: stages.sync)),
                 "apply": .string(GoDuration.text(nanoseconds: stages.apply)),
@@ -120,7 +126,7 @@ final class SlowRequests: Sendable {
     /// A unary call took too long from its headers to its response.
     func noteCall(_ call: CallSummary) {
         warn(
-            "request stats",
+            "request stats", took: call.duration.nanoseconds,
             [
                 "time spent": .string(GoDuration.text(nanoseconds: call.duration.nanoseconds)),
                 "remote": .string(call.peer),
@@ -132,7 +138,7 @@ final class SlowRequests: Sendable {
             ])
     }
 
-    private func warn(_ line: Logger.Message, _ fields: Logger.Metadata) {
+    private func warn(_ line: Logger.Message, took: Int64, _ fields: Logger.Metadata) {
         let second = Clock.milliseconds / 1000
         let suppressed = allowance.withLock { allowance -> Int? in
             if allowance.second != second { (allowance.second, allowance.lines) = (second, 0) }
@@ -147,6 +153,8 @@ final class SlowRequests: Sendable {
         guard let suppressed else { return }
         var fields = fields
         if suppressed > 0 { fields["suppressed-lines"] = .stringConvertible(suppressed) }
+        let rules = load.rules(appliedWithin: .nanoseconds(took))
+        if !rules.isEmpty { fields["load-rules"] = .string(rules.map(\.rawValue).joined(separator: ",")) }
         logger.warning(line, metadata: fields)
     }
 }

@@ -1,4 +1,5 @@
 import EtcdAuth
+import EtcdBudget
 import EtcdMVCC
 import EtcdMembership
 import EtcdMetrics
@@ -15,6 +16,22 @@ extension MemberMetrics {
         registry.observed("etcd_debugging_auth_revision", "The current revision of auth store.") {
             Double(auth.latest.revision)
         }
+    }
+
+    /// Registers the parts of `budget`, their use, and how often each rule for load has applied.
+    func show(_ budget: MemoryBudget) {
+        let parts = MemoryBudget.Part.allCases
+        registry.observed(
+            "swift_etcd_memory_budget_bytes", "The size of each part of the memory budget.", labels: ["part"]
+        ) { parts.map { ([$0.rawValue], Double(budget[$0])) } }
+        registry.observed(
+            "swift_etcd_memory_used_bytes", "The bytes in use of each part of the memory budget.", labels: ["part"]
+        ) { [load] in parts.map { ([$0.rawValue], Double(load.used(of: $0))) } }
+        registry.observed(
+            "swift_etcd_load_rule_applications_total",
+            "Total number of times that each rule for load has delayed, refused or ended something.", .counter,
+            labels: ["rule"]
+        ) { [load] in LoadRule.allCases.map { ([$0.rawValue], Double(load.times($0))) } }
     }
 
     private func showServer(_ status: MemberStatus, quota: Int64) {
