@@ -235,8 +235,7 @@ def test_every_kind_of_overload_at_once_stays_within_the_budget(stallable):
     assert all(overload.peak_used[leader.name][part] for part in ("requests", "responses", "events")), "the load has arrived"
 
     def is_free(member: Member) -> bool:
-        # The log keeps its last entries for followers.
-        return not any(count for part, count in by_label(member, "memory_used_bytes").items() if part != "log")
+        return not any(by_label(member, "memory_used_bytes").values())
 
     for member in cluster.members:
         wait_until(lambda: is_free(member), f"the memory of {member} to be free", timeout=120)

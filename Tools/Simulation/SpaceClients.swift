@@ -81,7 +81,7 @@ extension MemberProcess {
         if core.appliedIndex < core.committedIndex, core.isBraked {
             world.recorder.note(.waitedForCompaction, machine.number, core.appliedIndex)
         }
-        guard backend.pendingBytes >= core.settings.stages.uncommitted else { return appliedWhenFull = nil }
+        guard backend.pendingBytes >= core.stages.uncommitted else { return appliedWhenFull = nil }
         // Until the next commit begins, only an entry that was half applied may be finished.
         let last = appliedWhenFull ?? core.appliedIndex + 1
         appliedWhenFull = last

@@ -81,7 +81,10 @@ package enum LoadRule: String, CaseIterable, Sendable {
                 "The member falls silent until the write is done, as in etcd. The followers of a silent leader elect another."
             )
         case .overdueDatabase:
-            ("A leader's commit of `db` has taken the request timeout.", "It transfers its leadership.")
+            (
+                "A leader's `db` has let no committed entry be applied for the request timeout.",
+                "It transfers its leadership."
+            )
         case .failedDisk:
             ("A leader's disk has failed.", "It transfers its leadership before it stops.")
         case .lateVote:

@@ -12,7 +12,7 @@ package struct MemoryBudget: Equatable, Sendable {
         case responses
         /// Events that are kept for watchers which lag.
         case events
-        /// Messages from other members, and the writes that they have forwarded.
+        /// Writes that other members have forwarded.
         case peers
         /// Entries of the log: those that wait to be applied, and the last ones applied.
         case log

@@ -32,7 +32,6 @@ extension MemberCore {
         package var snapshotBytes = MemberCore.snapshotBytes
         /// The bytes of applied entries that stay in memory at most. A follower that lacks no more never needs a snapshot for them.
         package var cachedBytes: Int { snapshotBytes / 8 }
-        package var stages = StageLimits(MemoryBudget(bytes: .max))
         package var rules = LoadRules()
         var inlineReads = InlineReads()
 

@@ -72,12 +72,10 @@ extension MemberCore {
         }
     }
 
-    /// Of the voters that have all that is committed, or were heard since Raft's last quorum check, that with the longest log; nil if
-    /// there is none. An unfit one is the last choice.
+    /// Of the connected voters, that with the longest log; nil if there is none. An unfit one is the last choice.
     var bestFollower: UInt64? {
         let candidates = raft.status.progress.filter { id, progress in
-            id != settings.memberID && !progress.isLearner
-                && (progress.recentlyActive || progress.match >= committedIndex)
+            id != settings.memberID && !progress.isLearner && peerActiveSince(id) != nil
         }
         let fit = candidates.filter { !unfit.contains($0.key) }
         return (fit.isEmpty ? candidates : fit).map { id, progress in

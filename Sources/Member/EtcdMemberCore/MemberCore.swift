@@ -59,6 +59,7 @@ package final class MemberCore {
     /// Bytes of the entries applied since ``dropAppliedEntries()`` last dropped some, and the last entry that was applied then.
     var bytesSinceDrop = 0
     var appliedAtDrop: UInt64 = 0
+    package var stages = StageLimits(MemoryBudget(bytes: .max))
     var unapplied = UnappliedEntries()
     /// Where the rules for load note what they do.
     package var load = LoadLedger()
@@ -147,8 +148,8 @@ package final class MemberCore {
     /// The heartbeat intervals that have passed. A process that was paused has missed none.
     private(set) var ticks = 0
     var logWrites = LogWrites()
-    /// The ticks that the commit of the backend has taken so far; nil if none is under way.
-    var commitTicks: Int?
+    /// The last entry that was applied at the last tick, and for how many ticks the next one has waited since.
+    var blocked = (index: UInt64(0), ticks: 0)
     var disk = DiskState.working
     /// Raft's messages that wait until this member is no longer silent, or has room for more entries.
     var withheld: [Message] = []
@@ -237,7 +238,7 @@ package final class MemberCore {
         logWrites.tick()
         // A member whose disk has failed could not write its vote.
         if !isSilent, isLeader || !diskHasFailed { raft.tick() }
-        superviseCommit()
+        superviseDatabase()
     }
 
     /// Shortens the wait for a leader, so that at least two heartbeat intervals are left. A member that has just
@@ -296,7 +297,6 @@ package final class MemberCore {
     package func backendCommitBegins() {
         brake.committingBytes = applier.backend.pendingBytes
         applier.backend.isOutOfSpace = applier.isOutOfSpace
-        commitTicks = 0
         physicalCompactions.commitBegins()
         mergeSnapshots()
     }
@@ -305,7 +305,6 @@ package final class MemberCore {
     package func backendCommitted() {
         brake.committingBytes = 0
         limitArchive()
-        commitTicks = nil
         physicalCompactions.commitEnded()
         handOutSnapshots()
     }
@@ -536,7 +535,7 @@ package final class MemberCore {
             if message.type == .append { message.context += checksum(ofEntryAt: message.index) }
         }
         if message.type == .heartbeatResponse {
-            message.reject = unfit.contains(settings.memberID) || !raft.isPromotable || isCommitLate
+            message.reject = unfit.contains(settings.memberID) || !raft.isPromotable || isDatabaseLate
         }
         if message.type == .timeoutNow { lastTransferee = (message.to, term, ticks) }
         if message.type == .snapshot {

@@ -150,15 +150,17 @@ extension DataDirectory {
         settings.catchesUpFromWAL =
             surroundings.thresholds.catchesUpFromWAL
             ?? (settings.catchUpEntries >= MemberCore.Settings.usualCatchUpEntries)
-        (settings.stages, settings.rules) = (stages, configuration.loadRules)
+        settings.rules = configuration.loadRules
         settings.snapshotBytes = min(
             surroundings.thresholds.snapshotBytes, StageLimits(configuration.memoryBudget).unapplied)
         settings.inlineReads = surroundings.thresholds.inlineReads
         settings.leaseCheckpoints = configuration.leaseCheckpoints.recorded
-        return MemberCore(
+        let core = MemberCore(
             settings: settings,
             raft: raft, log: storage, applier: applier, stateMachine: stateMachine, snapshot: snapshot.metadata,
             history: history,
             requestIDs: RequestIDs(memberID: memberID, startedAt: surroundings.unixMilliseconds, series: .member))
+        core.stages = stages
+        return core
     }
 }

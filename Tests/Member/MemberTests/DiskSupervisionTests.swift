@@ -195,28 +195,32 @@ import Testing
         #expect(first.core.leader == 0 && first.takeReply(request) == nil)
     }
 
-    /// The ticks that a commit of `db` takes on the leader and on the two followers, and who leads in the end.
-    @Test(arguments: [
-        ([999, 1, 999], 1), ([999, 999, 5], 2), ([999, 999, 999], 0), ([100, 80, 80], 0), ([60, 1, 1], 0),
-    ])
-    func aLeaderWhoseDatabaseStallsGivesWayOnlyToABetterOne(ticks: [Int], last: Int) throws {
-        let trio = try Trio(seed: 7)
+    /// Members by their places, the leader first: whose `db` stalls, and who leads in the end.
+    @Test(arguments: [([0, 2], 1), ([0, 1], 2), ([0, 1, 2], 0), ([1], 0)])
+    func aLeaderWhoseDatabaseStallsGivesWayOnlyToABetterOne(stalled: [Int], last: Int) throws {
+        var thresholds = MemberThresholds()
+        thresholds.stages = .small(uncommitted: 2_000)
+        let trio = try Trio(seed: 7, thresholds: thresholds)
         let first = try trio.elect()
         let (members, term) = ([first] + trio.members.filter { $0 !== first }, first.core.term)
-        for tick in 1...160 {
-            members[1].put("a", "\(tick)")
-            try trio.settle()
-            for (member, duration) in zip(members, ticks) {
-                if tick % duration == 0 {
-                    try member.runCommit()
-                    try member.finishCommit()
-                }
-                member.beginCommit()
-            }
+        for member in members { member.actsUnasked = true }
+        for place in stalled { members[place].databaseStalls = true }
+        for _ in 0..<160 {
+            members[1].put("a", String(repeating: "v", count: 500))
             try trio.tick()
         }
         #expect(trio.leader === members[last])
         #expect(first.core.term == term + (last == 0 ? 0 : 1))
+    }
+
+    @Test func aLeaderWhoseDiskFailsPassesOverADeadMember() throws {
+        var trio = try Trio(seed: 7, names: (0..<5).map { "m\($0)" })
+        let first = try trio.elect()
+        trio.cut = [try #require(first.core.bestFollower)]
+        first.core.peerActiveSince = { [cut = trio.cut] in cut.contains($0) ? nil : .min }
+        first.core.diskFailed()
+        try trio.settle()
+        #expect(trio.leader != nil && trio.leader !== first)
     }
 
     @Test func theOnlyMemberWaitsForItsDisk() throws {

@@ -86,6 +86,7 @@ final class BadDay {
         world.network.lasting?.heal()
         for machine in world.members { machine.diskSpeed.lasting = nil }
         occupied?.backendWork.isBusy = false
+        occupied?.core.stages = conditions.thresholds.member.stages ?? DrawnThresholds.usualStages
         // Any order wakes the thread.
         if let process = occupied.take() { process.order(.prepareSegment(process.opened.log)) }
     }
@@ -187,10 +188,11 @@ final class BadDay {
         }
     }
 
-    /// Takes the backend's thread between two orders, until the day is over.
+    /// Takes the backend's thread between two orders, until the day is over. Its changes have used up their memory by then.
     private func occupyBackend(of process: MemberProcess) {
         guard !process.backendWork.isBusy else { return process.later(10) { [self] in occupyBackend(of: process) } }
         process.backendWork.isBusy = true
+        process.core.stages.uncommitted = 1
         occupied = process
     }
 

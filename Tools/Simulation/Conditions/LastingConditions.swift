@@ -74,7 +74,7 @@ struct LastingConditions {
         // So must one whose disks are equally slow, since their members are silent together.
         let disksDiffer = stallsLeader || hasQuickLeader || hasShortSegments || hasHiccups || roundTrip > 200_000
         heartbeat = max(isTuned ? roundTrip : 100_000, disksDiffer ? synchronization : 0)
-        let timeouts: Int64 = hasHiccups && !splitsFollowers ? 1 : random.pick([2, 6, 12])
+        let timeouts: Int64 = hasHiccups && !splitsFollowers ? 1 : random.pick([2, 6, 8])
         longestDisturbance = disturbances.isEmpty ? 0 : timeouts * 10 * heartbeat / 4
     }
 
@@ -94,11 +94,14 @@ struct LastingConditions {
     /// As they ship, or to the scale of the flood.
     var thresholds: DrawnThresholds {
         var thresholds = DrawnThresholds(segmentSize: segmentSize)
-        guard hasFlood else { return thresholds }
         var stages = DrawnThresholds.usualStages
-        for limit in [\StageLimits.unapplied, \.forwarded, \.uncommitted] { stages[keyPath: limit] /= Self.floodScale }
+        if hasFlood {
+            for limit in [\StageLimits.unapplied, \.forwarded, \.uncommitted] {
+                stages[keyPath: limit] /= Self.floodScale
+            }
+            thresholds.member.raft = (UInt64((512 << 10) / Self.floodScale), UInt64((64 << 20) / Self.floodScale), 512)
+        }
         thresholds.member.stages = stages
-        thresholds.member.raft = (UInt64((512 << 10) / Self.floodScale), UInt64((64 << 20) / Self.floodScale), 512)
         return thresholds
     }
 }

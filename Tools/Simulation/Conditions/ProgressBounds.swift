@@ -59,8 +59,8 @@ struct ProgressBounds {
     /// more. The election takes the candidate's and a voter's syncs, each after one that is under way, and the new leader writes an entry.
     func replacement(_ backlog: Backlog) -> Int64 {
         let election = 4 * sync + 2 * roundTrip
-        // A commit of `db` begins after a write and gets the request timeout.
-        let transfer = write(backlog) + 5_000_000 + 2 * conditions.electionTimeout
+        // One write is the last that `db` takes, and the next waits for the request timeout.
+        let transfer = 2 * write(backlog) + 5_000_000 + 2 * conditions.electionTimeout
         // The followers wait out an election timeout and their random delays. The vote may be split twice.
         let delays = 6 * conditions.electionTimeout + 3 * election
         return 4 * conditions.heartbeat + newSegment + (conditions.sparesLog ? transfer : delays) + election

@@ -9,13 +9,13 @@ extension MemberCore {
     /// Whether the next entry waits for a commit of `db`. One that is half applied cannot be committed, and so goes on.
     var waitsForCommit: Bool {
         let backend = applier.backend
-        return backend.pendingBytes >= settings.stages.uncommitted && !backend.isWithinEntry
+        return backend.pendingBytes >= stages.uncommitted && !backend.isWithinEntry
             && settings.rules.has(.fullPages)
     }
 
     /// Whether this follower keeps its acknowledgements. With nothing left to apply it must not: its entries wait for their commit.
     private var isFullFollower: Bool {
-        unapplied.bytes >= settings.stages.unapplied && committedIndex > appliedIndex && !isLeader
+        unapplied.bytes >= stages.unapplied && committedIndex > appliedIndex && !isLeader
             && settings.rules.has(.fullLog)
     }
 

@@ -7,7 +7,7 @@ package enum DiskNotice: Equatable, Sendable {
     case stalled(milliseconds: Int64)
     /// The leader transfers its leadership because its disk has failed.
     case handingOver(to: UInt64)
-    /// The same because a commit of its `db` does not finish.
+    /// The same because its `db` lets no entry be applied.
     case handingOverForDatabase(to: UInt64)
     /// The leader stepped down, because of its disk.
     case resigned
@@ -24,7 +24,7 @@ enum DiskState: Equatable {
     case failed(tick: Int)
 }
 
-/// A leader transfers its leadership if its disk has failed, or if a commit of its `db` does not finish. One whose log stalls only
+/// A leader transfers its leadership if its disk has failed, or if its `db` lets no entry be applied. One whose log stalls only
 /// falls silent (``MemberCore/isSilent``).
 extension MemberCore {
     /// A disk read failed, or a write, after which nothing more is durable here. The member must stop. A leader first
@@ -50,7 +50,7 @@ extension MemberCore {
     }
 
     /// Transfers leadership to the best follower; within Raft's window it has even the entries that the leader could
-    /// not write. If no follower was heard from since Raft's last quorum check, the next turn tries again. A leader that is still one
+    /// not write. If no follower is connected, the next turn tries again. A leader that is still one
     /// after an election timeout steps down.
     private func handOverOrResign(failedAt tick: Int) {
         if ticks - tick >= settings.electionTicks {
@@ -66,16 +66,15 @@ extension MemberCore {
     private var requestTicks: Int { max(2, Int(settings.requestTimeout / max(1, settings.heartbeatMilliseconds))) }
 
     /// Whether this member's `db` is on its way to being overdue, so that it would be no better as a leader.
-    var isCommitLate: Bool { commitTicks ?? 0 >= requestTicks / 2 }
+    var isDatabaseLate: Bool { blocked.ticks >= requestTicks / 2 }
 
-    /// To be called in each tick. A leader whose `db` alone is stalled serves the other members' clients until its memory is full. So
-    /// it does not step down if the transfer fails, and tries again after each request timeout.
-    func superviseCommit() {
-        // A stand-in does not learn that a commit has finished.
-        guard !wasStoodIn, let waited = commitTicks.map({ $0 + 1 }) else { return }
-        commitTicks = waited
-        guard waited.isMultiple(of: requestTicks), settings.rules.has(.overdueDatabase), isLeader, takesProposals,
-            let best = bestFollower, !unfit.contains(best)
+    /// To be called in each tick. A leader whose `db` alone is stalled serves the other members' clients until its log is full. So it
+    /// does not step down if the transfer fails, and tries again after each request timeout.
+    func superviseDatabase() {
+        let isBlocked = !committed.isEmpty && blocked.index == appliedIndex
+        blocked = (appliedIndex, isBlocked ? blocked.ticks + 1 : 0)
+        guard isBlocked, blocked.ticks.isMultiple(of: requestTicks), settings.rules.has(.overdueDatabase), isLeader,
+            takesProposals, let best = bestFollower, !unfit.contains(best)
         else { return }
         load.note(.overdueDatabase)
         output.diskNotices.append(.handingOverForDatabase(to: best))

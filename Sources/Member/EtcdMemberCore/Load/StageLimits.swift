@@ -23,9 +23,6 @@ package struct StageLimits: Sendable {
         uncommitted = min(budget[.pages] / 2, 64 << 20)
     }
 
-    /// The writes that a follower has forwarded and not yet answered. Together, followers never overfill a leader like themselves.
-    var forwardedByOne: Int { forwarded / Self.followers }
-
     /// So many changes make a commit due. They are enough for its syncs to count for little.
     var commitBytes: Int { uncommitted / 8 }
 }

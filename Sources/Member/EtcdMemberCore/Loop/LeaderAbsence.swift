@@ -22,7 +22,7 @@ package struct LeaderAbsence {
         self.electionMilliseconds = electionMilliseconds
     }
 
-    /// - Parameter leaderEnded: whether the leader was just forgotten because its process has ended, or it stands aside.
+    /// - Parameter leaderEnded: whether the leader was just forgotten because its process has ended.
     mutating func note(hasLeader: Bool, leaderEnded: Bool = false, now: Int64) {
         if hasLeader {
             (since, failoverEnd) = (nil, .min)

@@ -298,7 +298,7 @@ package final class MemberLoop {
     /// The commit to begin now, if one is due. Call it after ``settle()``.
     package func nextCommit() -> Commit? {
         core.applier.backend.dropLimits.bytesPerSync = core.logWrites.bytesPerSync
-        switch schedule.beginIfDue(core, now: now, bytes: core.settings.stages.commitBytes) {
+        switch schedule.beginIfDue(core, now: now, bytes: core.stages.commitBytes) {
         case nil: return nil
         case .nothing(let waiters):
             release(waiters)

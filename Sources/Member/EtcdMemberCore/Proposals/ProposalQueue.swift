@@ -3,8 +3,8 @@ import EtcdInvariants
 
 /// The entries that wait to be given to Raft: those of this member's clients, and those that other members have forwarded.
 ///
-/// They leave in the order of their arrival, as there is room. Only what writes no key and changes no permission does not wait, since it
-/// is small and may be what makes room. So a caller that gives up on a write and corrects it never gets the first value back.
+/// They leave in the order of their arrival, as there is room, so a caller that gives up on a write and corrects it never gets the first
+/// value back. Only compactions, alarms, leases and logins do not wait: they are small, and may be what makes room.
 struct ProposalQueue {
     struct Item {
         /// The id of this member's request; nil for another's.
@@ -33,7 +33,7 @@ struct ProposalQueue {
     /// The ids of this member's requests that Raft has not got.
     var ids: [UInt64] { (batch + line).compactMap(\.id) }
 
-    private static func neverWaits(_ kind: RaftRequestView.Kind?) -> Bool {
+    static func neverWaits(_ kind: RaftRequestView.Kind?) -> Bool {
         switch kind {
         case .compaction, .leaseGrant, .leaseRevoke, .leaseCheckpoint, .alarm, .authenticate: true
         default: false
@@ -41,9 +41,9 @@ struct ProposalQueue {
     }
 
     /// Entries come in the order of their deadlines. `room` is the bytes that the batch may have; its last entry may exceed them.
-    mutating func add(_ item: consuming Item, kind: RaftRequestView.Kind?, room: Int) {
+    mutating func add(_ item: consuming Item, kind: @autoclosure () -> RaftRequestView.Kind?, room: Int) {
         count(item, times: 1)
-        if line.isEmpty && batchBytes < room || Self.neverWaits(kind) { join(item) } else { line.append(item) }
+        if line.isEmpty && batchBytes < room || Self.neverWaits(kind()) { join(item) } else { line.append(item) }
     }
 
     /// Moves what has room now into the batch.
@@ -77,7 +77,7 @@ struct ProposalQueue {
     }
 
     /// Drops the forwarded entries that have timed out, and returns how many. None does while the queue has moved within `timeout`,
-    /// since its sender then waits on too.
+    /// since each write that is applied gives the later ones of its member more time.
     mutating func expireForwarded(now: Int64, timeout: Int64) -> Int {
         guard bytes.forwarded > 0, movedAt <= now - timeout else { return 0 }
         return remove { $0.id == nil && now >= $0.deadline }.count

@@ -78,26 +78,27 @@ struct RequestQueue {
     mutating func add(forwarded message: Message, to core: MemberCore, now: Int64) -> Bool {
         guard core.isLeader || core.leader == 0, message.entries.allSatisfy({ $0.type == .normal && !$0.data.isEmpty })
         else { return false }
-        // A follower of etcd forwards without a limit. Its clients time out, as they do when a leader of etcd has too much.
-        guard queue.bytes.forwarded < core.settings.stages.forwarded || !core.settings.rules.has(.fullLog) else {
-            core.load.note(.fullLog)
-            return true
-        }
         hasNewProposal = true
         let (deadline, room) = (now + core.settings.requestTimeout, room(core))
+        let limit = core.settings.rules.has(.fullLog) ? core.stages.forwarded : .max
         for entry in message.entries {
-            let kind = entry.data.withUnsafeBytes { try? RaftRequestView($0).kind }
-            queue.add(.init(id: nil, data: entry.data, deadline: deadline, stamp: 0), kind: kind, room: room)
+            func kind() -> RaftRequestView.Kind? { entry.data.withUnsafeBytes { try? RaftRequestView($0).kind } }
+            // A follower of etcd forwards without a limit. Its clients time out, as they do when a leader of etcd has too much.
+            guard queue.bytes.forwarded < limit || ProposalQueue.neverWaits(kind()) else { continue }
+            queue.add(.init(id: nil, data: entry.data, deadline: deadline, stamp: 0), kind: kind(), room: room)
         }
         return true
     }
 
-    /// How many more bytes Raft may be given. A leader counts what its log has yet to apply, and a follower what it has forwarded.
+    /// How many more bytes Raft may be given. A leader counts what its log has yet to apply. A follower counts what it has forwarded
+    /// and not answered, against its share of the leader's queue.
     private func room(_ core: MemberCore) -> Int {
-        let stages = core.settings.stages
+        let stages = core.stages
+        let followers = max(1, core.confState.voters.count - 1)
         let (limit, used) =
             core.isLeader
-            ? (stages.unapplied, core.unapplied.bytes) : (stages.forwardedByOne, proposedBytes - queue.bytes.own)
+            ? (stages.unapplied, core.unapplied.bytes)
+            : (min(stages.unapplied, stages.forwarded / followers), proposedBytes - queue.bytes.own)
         return min(core.settings.rules.has(.fullLog) ? limit : .max, allowance) - used
     }
 
