@@ -332,7 +332,7 @@ let networkTargets = group(
         tests("SocketsTests", ["EtcdSockets", "EtcdTunnel", "TestSupport"] + nio),
         tests(
             "GRPCTests",
-            ["CEtcdNGHTTP2", "EtcdRPC", "EtcdSockets", "EtcdWireFormat", "TestSupport", nioEmbedded]
+            ["CEtcdNGHTTP2", "EtcdBudget", "EtcdRPC", "EtcdSockets", "EtcdWireFormat", "TestSupport", nioEmbedded]
                 + nio),
         tests(
             "EtcdRPCClientTests",
@@ -446,6 +446,7 @@ let serverTargets = group(
             "EtcdServerTests",
             [
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk", "EtcdFlags",
+                "EtcdBudget",
                 "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC", "EtcdPeerTransport", "EtcdRPC",
                 "EtcdServer", "EtcdThreads", "EtcdTLS", "EtcdWatch", "EtcdWriteAheadLog", log, nioEmbedded,
             ]),
@@ -490,7 +491,7 @@ let commandsTargets = group(
         library(
             "EtcdProxy",
             [
-                "EtcdResponseCache",
+                "EtcdBudget", "EtcdResponseCache",
                 "EtcdAPI", "EtcdApplier", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination",
                 "EtcdGoText", "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
                 "EtcdResolver", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", "EtcdProfiling", log, protobuf,

@@ -5,23 +5,26 @@ import EtcdBudget
 struct RequestBudget {
     /// How long a write waits before its caller gives up, in microseconds.
     static let deadline: Int64 = 2_000_000
-    /// After this time a connection's bytes may be parked, as those of the server's slow readers are.
-    static let slowHolder: Int64 = 1_000
-    static let parkingLimit = 100
+    /// A second of a holder's progress, in microseconds. Time passes faster here, so that waiting writes outlast a stall.
+    static let second: Int64 = 1_000
 
     var budget: ByteBudget
     var waiting: [ByteBudget.Ticket: () -> Void] = [:]
     var largestClaim = 0
+    var holders = Holders()
+    /// What each connection holds for a request that it never finishes.
+    var abandoned: [UInt64: Int] = [:]
+    /// The connections among those that ``holders`` knows to have stalled.
+    var stalled: Set<UInt64> = []
+    let hasStallingClients: Bool
 
     /// Often so small that a few writes fill it. Under lasting conditions it is the server's, for which the bounds of
     /// progress hold.
     init(_ settings: SimulationSettings, random: SimulationRandom) {
         var random = random
         let isSmall = !settings.hasLastingConditions && random.one(in: 3)
-        budget =
-            isSmall
-            ? ByteBudget(limit: random.pick([200, 2_000, 20_000]), modestPart: 8, parkingLimit: Self.parkingLimit)
-            : ByteBudget(limit: 256 << 20)
+        budget = ByteBudget(limit: isSmall ? random.pick([200, 2_000, 20_000]) : 256 << 20)
+        hasStallingClients = isSmall
     }
 }
 
@@ -36,11 +39,9 @@ extension MemberProcess {
         requests.largestClaim = max(requests.largestClaim, bytes)
         let proceed = { [unowned self] in
             world.recorder.check(
-                requests.budget.used < requests.budget.ceiling + requests.largestClaim,
+                requests.budget.used < requests.budget.limit + requests.largestClaim,
                 "m\(machine.number) has granted \(requests.budget.used) bytes of \(requests.budget.limit)")
-            if requests.budget.waiting > 0 {
-                later(RequestBudget.slowHolder) { [self] in resume(requests.budget.park(connection)) }
-            }
+            if requests.hasStallingClients, bytes.isMultiple(of: 3) { abandonRequest(of: bytes, on: connection) }
             propose { [unowned self] outcome in
                 resume(requests.budget.release(bytes, of: connection))
                 reply(outcome)
@@ -52,6 +53,7 @@ extension MemberProcess {
             world.recorder.note(.waitedForMemory, machine.number, UInt64(bytes))
             proceed()
         }
+        evictStalled()
         later(RequestBudget.deadline) { [self] in
             guard requests.budget.cancel(ticket, of: connection, user: 0) else { return }
             requests.waiting[ticket] = nil
@@ -59,11 +61,41 @@ extension MemberProcess {
         }
     }
 
-    private func resume(_ granted: [ByteBudget.Ticket]) {
-        let budget = requests.budget
+    /// The client announces another request, and sends nothing of it.
+    private func abandonRequest(of bytes: Int, on connection: UInt64) {
+        guard requests.abandoned[connection] == nil, requests.budget.take(bytes, for: connection) else { return }
+        requests.abandoned[connection] = bytes
+        countSecond(of: connection, holding: bytes, HolderProgress())
+    }
+
+    private func countSecond(of connection: UInt64, holding bytes: Int, _ before: HolderProgress) {
+        later(RequestBudget.second) { [self] in
+            var progress = before
+            progress.countSecond(total: 0)
+            guard progress.isStalled(total: 0) else { return countSecond(of: connection, holding: bytes, progress) }
+            requests.holders.note(Holders.Holding(stalled: bytes), of: connection)
+            requests.stalled.insert(connection)
+            evictStalled()
+        }
+    }
+
+    private func evictStalled() {
+        while let loser = requests.holders.nextLoser(under: requests.budget.waiting > 0 ? .waiting : .none)?.connection
+        {
+            let bytes = requests.abandoned.removeValue(forKey: loser) ?? 0
+            let hadStalled = requests.stalled.remove(loser) != nil
+            world.recorder.check(
+                hadStalled && requests.stalled.allSatisfy { requests.abandoned[$0] ?? 0 <= bytes },
+                "m\(machine.number) takes memory from another than the largest stalled holder")
+            resume(requests.budget.release(bytes, of: loser))
+            requests.holders.noteLoss()
+        }
         world.recorder.check(
-            budget.used >= 0 && (0...RequestBudget.parkingLimit).contains(budget.parkedBytes),
-            "m\(machine.number) has parked \(budget.parkedBytes) bytes beside \(budget.used)")
+            requests.budget.waiting == 0 || requests.stalled.isEmpty,
+            "m\(machine.number) lets writes wait for the memory of a stalled client")
+    }
+
+    private func resume(_ granted: [ByteBudget.Ticket]) {
         for ticket in granted { if let next = requests.waiting.removeValue(forKey: ticket) { later(0, next) } }
     }
 }

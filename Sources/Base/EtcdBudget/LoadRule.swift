@@ -6,8 +6,12 @@ package enum LoadRule: String, CaseIterable, Sendable {
     // MARK: Clients
 
     case requestMemory = "request-memory"
+    case requestOverflow = "request-overflow"
     case responseMemory = "response-memory"
+    case responseOverflow = "response-overflow"
     case stalledHolder = "stalled-holder"
+    case keptView = "kept-view"
+    case brokenStreams = "broken-streams"
 
     // MARK: Watchers
 
@@ -33,11 +37,40 @@ package enum LoadRule: String, CaseIterable, Sendable {
     private var wording: (situation: String, consequence: String) {
         switch self {
         case .requestMemory:
-            ("The memory for requests is used up.", "Requests of more than 8 KiB wait, and connections take turns.")
+            (
+                "Large requests have taken half of the memory for requests, or a connection holds as much as is left of that half.",
+                "Further requests of more than 8 KiB wait in flow control. Users and connections take turns."
+            )
+        case .requestOverflow:
+            (
+                "What clients have sent unasked fills the other half of the memory for requests.",
+                "Requests get `too many requests` or status 503, first those of the connections that hold most. Each connection may still hold 16 KiB."
+            )
         case .responseMemory:
-            ("The memory for responses is used up.", "Responses of more than 8 KiB wait, and connections take turns.")
+            (
+                "Responses have taken half of their memory, or a connection holds as much as is left of that half.",
+                "Responses of more than 8 KiB wait, and so do the writes that would return them. Users and connections take turns."
+            )
+        case .responseOverflow:
+            (
+                "Events and other responses that cannot wait have filled all the memory for responses.",
+                "The connection with the most unread bytes loses its paused calls, or is closed if it has none."
+            )
         case .stalledHolder:
-            ("A client holds memory that others wait for, and makes no progress.", "It loses what it holds.")
+            (
+                "A client has not sent or read 8 KiB in 5 s, and others wait for memory.",
+                "The largest such holder loses its memory: its stalled calls end, and its other calls go on."
+            )
+        case .keptView:
+            (
+                "A client is slow to read a large response whose revision was compacted, and there is no memory for a copy.",
+                "The call fails after 2 min for a chunk or 20 min in all, or when `db` grows within 64 MiB of the quota."
+            )
+        case .brokenStreams:
+            (
+                "A client has broken the rules of HTTP/2 on 10,000 streams, and on 1,000 more for each second. A SETTINGS frame counts once for every 500 open streams.",
+                "Its connection is closed."
+            )
 
         case .stalledWatcher:
             (

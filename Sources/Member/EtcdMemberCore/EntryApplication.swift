@@ -104,9 +104,6 @@ extension MemberCore {
 
     /// Replies up to this length are not counted. There are at most as many of them as waiting requests.
     private static let smallReply = 16 << 10
-    /// How many bytes the longer replies of one turn may take together; a single one may take more. What is reserved for
-    /// writes and the room for their inline reads are less than this, so only a store that grew meanwhile gets here.
-    static let replyBytesPerTurn = 1 << 30
 
     /// The reply, or an error if the earlier replies of this turn leave no room for it.
     private func bounded(_ reply: Applier.Reply) -> Applier.Reply {

@@ -158,8 +158,9 @@ package final class MemberCore {
     var output = Output()
     /// The size of the longer replies in this turn, in bytes.
     var replyBytes = 0
-    /// The limit of `replyBytes`.
-    var replyBytesLimit = MemberCore.replyBytesPerTurn
+    /// The limit of `replyBytes`, which a single reply may exceed. What is reserved for writes and the room for their inline reads
+    /// are less, so only a store that grew meanwhile reaches it.
+    package var replyBytesLimit = Int.max
 
     /// A member with the Raft node `raft` over `log`. Its state machine, in the files of `stateMachine`, includes
     /// everything up to `snapshot`.

@@ -1,10 +1,9 @@
 import NIOCore
 
-/// Tells a peer that does not read from one whose link is full. The socket takes nothing in either case, but the kernel knows why.
+/// What the kernel knows of a TCP connection.
 package struct TCPInfo {
-    /// The places of `tcpi_bytes_acked`, `tcpi_busy_time` and `tcpi_rwnd_limited` in Linux's `tcp_info`, which Glibc's lacks. The
-    /// times stay 0 before Linux 4.10.
-    private static let places = (acknowledged: 15, busy: 21, windowClosed: 22)
+    /// The place of `tcpi_bytes_acked` in Linux's `tcp_info`, which Glibc's lacks.
+    private static let acknowledgedPlace = 15
 
     private let words: SIMD32<UInt64>
 
@@ -24,10 +23,5 @@ package struct TCPInfo {
         [7, 8].contains(UInt8(truncatingIfNeeded: words[0].littleEndian))
     }
 
-    package var acknowledgedBytes: UInt64 { words[Self.places.acknowledged] }
-
-    /// For how many microseconds it has had bytes to deliver that its peer had room for.
-    package var linkTime: UInt64 {
-        words[Self.places.busy] - min(words[Self.places.busy], words[Self.places.windowClosed])
-    }
+    package var acknowledgedBytes: UInt64 { words[Self.acknowledgedPlace] }
 }

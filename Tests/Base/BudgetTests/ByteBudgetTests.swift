@@ -3,16 +3,14 @@ import TestSupport
 import Testing
 
 @Suite struct ByteBudgetTests {
-    /// A share is 10 bytes at most.
     private static let limit = 1280
 
     @Test(arguments: [
         // What others hold, what the connection holds, and whether it gets more.
-        (0, 0, true), (0, 639, true), (0, 640, false), (629, 11, false), (630, 10, true), (955, 5, true),
-        (955, 6, false),
-        (1279, 0, true), (1280, 0, false),
+        (0, 0, true), (0, 639, true), (0, 640, false), (640, 319, true), (640, 320, false), (1279, 0, true),
+        (1280, 0, false),
     ])
-    func theUpperHalfIsForThoseWhoHoldLittle(others: Int, own: Int, hasRoom: Bool) {
+    func aConnectionGetsMoreWhileItHoldsLessThanIsFree(others: Int, own: Int, hasRoom: Bool) {
         var budget = ByteBudget(limit: Self.limit)
         budget.add(others, for: 1)
         budget.add(own, for: 2)
@@ -50,84 +48,14 @@ import Testing
         let first = budget.enqueue(10, for: 1, user: 0)
         let second = budget.enqueue(10, for: 3, user: 0)
         #expect(budget.release(600, of: 2) == [second])
-        #expect(!budget.isWanted(byOthersThan: 1) && budget.isWanted(byOthersThan: 3))
         #expect(budget.release(100, of: 1) == [first])
     }
 
-    @Test func modestClaimsPassTheLargeOnesOfTheirConnection() {
-        var budget = ByteBudget(limit: 40_960)
-        while budget.take(1_024, for: 1) {}
-        let large = budget.enqueue(11, for: 1, user: 0)
-        while budget.take(10, for: 1) {}
-        #expect(budget.used == 30_720, "the last quarter stays for other connections")
-        let (cancelled, modest) = (budget.enqueue(10, for: 1, user: 0), budget.enqueue(10, for: 1, user: 0))
-        let wasWaiting = budget.cancel(cancelled, of: 1, user: 0)
-        #expect(wasWaiting)
-        #expect(budget.release(10, of: 1) == [modest])
-        #expect(budget.release(10_241, of: 1) == [large])
-    }
-
-    /// Each of the crowd takes what it can get of the server's budget, and keeps it.
-    @Test(arguments: [
-        (1, 1 << 20, 8 << 20), (200, 1 << 20, 8 << 20), (2_000, 100_000, 8 << 20), (5_000, 1 << 20, 128 << 10),
-    ])
-    func aCrowdLeavesRoomForANewcomer(crowd: Int, claims: Int, newcomer: Int) {
+    /// Each of the crowd takes what it can get, and keeps it.
+    @Test(arguments: [1, 10, 200]) func aFewThatAskForEverMoreLeaveRoomForANewcomer(crowd: Int) {
         var budget = ByteBudget(limit: 512 << 20)
-        while (1...crowd).count(where: { budget.take(claims, for: UInt64($0)) }) > 0 {}
-        #expect(budget.hasRoom(for: 0, bytes: newcomer))
-    }
-
-    @Test func theReserveIsBoundedAndStarvesNoLargeClaim() {
-        var budget = ByteBudget(limit: 40_960)
-        budget.add(40_960, for: 0)
-        let large = budget.enqueue(1_000, for: 1, user: 0)
-        for connection: UInt64 in 2...5_000 where !budget.take(10, for: connection) {
-            _ = budget.enqueue(10, for: connection, user: 0)
-        }
-        #expect(budget.used == budget.ceiling)
-        #expect(budget.release(10_241, of: 0) == [large])
-    }
-
-    @Test(arguments: [
-        // What others hold, what the slow connection holds, the limit for parking, and what is parked.
-        (1190, 10, 100, 0), (1191, 10, 100, 10), (1270, 4, 100, 4), (1000, 280, 100, 10), (1270, 10, 9, 0),
-    ])
-    func aSlowShareIsParkedOnceAndOnlyNearTheLimit(others: Int, held: Int, parkingLimit: Int, parked: Int) {
-        var budget = ByteBudget(limit: Self.limit, parkingLimit: parkingLimit)
-        budget.add(others, for: 1)
-        budget.add(held, for: 2)
-        for _ in 0..<2 { _ = budget.park(2) }
-        #expect(budget.parkedBytes == parked && budget.used == others + held - parked)
-        _ = budget.release(held, of: 2)
-        #expect(budget.parkedBytes == 0 && budget.used == others)
-    }
-
-    @Test func parkingMakesRoomForOthersAndNotForTheSlow() {
-        var budget = ByteBudget(limit: Self.limit, parkingLimit: Self.limit)
-        for connection: UInt64 in 1...128 { budget.add(10, for: connection) }
-        _ = budget.enqueue(5, for: 1, user: 0)
-        let fresh = budget.enqueue(5, for: 200, user: 0)
-        #expect(budget.park(1) == [fresh])
-    }
-
-    /// One connection takes all that it can get, and its streams pause, again and again.
-    @Test(arguments: [0, 300, 640, 5_000])
-    func pausedStreamsHoldUpTheirConnectionOnlyWhenParkingIsFull(parkingLimit: Int) {
-        var budget = ByteBudget(limit: Self.limit, parkingLimit: parkingLimit)
-        while budget.take(10, for: 1) { _ = budget.park(1, paused: budget.held(by: 1)) }
-        #expect(budget.parkedBytes == parkingLimit && budget.used == Self.limit / 2)
-        #expect(budget.hasRoom(for: 2))
-    }
-
-    @Test func streamsThatResumeStayParkedUntilTheyAreRead() {
-        var budget = ByteBudget(limit: Self.limit, parkingLimit: 10 * Self.limit)
-        budget.add(3 * Self.limit, for: 1)
-        let waiting = budget.enqueue(10, for: 1, user: 0)
-        #expect(budget.park(1, paused: 3 * Self.limit) == [waiting])
-        _ = budget.park(1, paused: 0)
-        #expect(budget.used == 10 && budget.isWithinShare(1))
-        _ = budget.release(3 * Self.limit + 10, of: 1)
-        #expect(budget.used == 0 && budget.parkedBytes == 0)
+        while (1...crowd).count(where: { budget.take(100_000, for: UInt64($0)) }) > 0 {}
+        #expect(budget.hasRoom(for: 0))
     }
 
     @Test func onlyAClaimThatWaitsCanBeCancelled() {

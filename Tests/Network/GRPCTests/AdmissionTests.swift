@@ -1,6 +1,6 @@
+import EtcdBudget
 import NIOCore
 import NIOEmbedded
-import Synchronization
 import Testing
 
 @testable import EtcdRPC
@@ -9,6 +9,12 @@ import Testing
 @Suite struct AdmissionTests {
     private let calls = Box<[UnaryCall]>([])
     private let ended = Box<[Status.Code]>([])
+    /// From when a client stops until it has stalled for certain.
+    private static let stallTime = TimeAmount.seconds(Int64(HolderProgress.stallSeconds + 1))
+
+    private static func policy(_ rule: LoadRule, isOn: Bool) -> LoadPolicy {
+        LoadPolicy(rules: LoadRules(without: isOn ? [] : [rule]))
+    }
 
     /// A connection whose calls of `Later` wait for the test, and whose calls of `Read` wait for 400 kB of `responses`.
     private func connect(
@@ -72,20 +78,22 @@ import Testing
         return client
     }
 
-    @Test func largeRequestsWaitAndSmallOnesPassThem() throws {
-        let memory = RequestMemory(limit: 8 << 20, holdsBackFrom: 0)
+    @Test(arguments: [true, false]) func largeRequestsWaitAndSmallOnesPassThem(isOn: Bool) throws {
+        let policy = Self.policy(.requestMemory, isOn: isOn)
+        let memory = RequestMemory(limit: 8 << 20, policy)
         let wire = try connect(memory)
         try call("Later", bytes: 1 << 20, times: 24, on: wire)
-        #expect(calls.value.count == 4, "one connection gets half")
+        #expect((policy.ledger.used(of: .requests) <= 2 * memory.limit) == isOn)
+        #expect(policy.ledger.times(.requestMemory) == (isOn ? 20 : 0), "one connection gets half")
         try call("Now", on: wire)
         #expect(ended.value == [.ok])
-        #expect(try answerAll(wire) == 4)
+        try answerAll(wire)
         #expect(ended.value == Array(repeating: .ok, count: 25))
-        #expect(memory.used == 0)
+        #expect(policy.ledger.used(of: .requests) == 0)
     }
 
     @Test func aFloodOnOneConnectionLeavesRoomForAnother() throws {
-        let memory = RequestMemory(limit: 8 << 20, holdsBackFrom: 0)
+        let memory = RequestMemory(limit: 8 << 20)
         let (flood, other) = (try connect(memory), try connect(memory))
         try call("Later", bytes: 1 << 20, times: 12, on: flood)
         try call("Now", bytes: 1 << 20, on: other)
@@ -96,7 +104,7 @@ import Testing
     /// The window of a granted message opens at its prefix, in one step. A message that fits the first window needs none.
     @Test(arguments: [(100_000, []), (2_000_000, [2_000_005])] as [(UInt32, [UInt32])])
     func aQuietServerAddsNoRoundTrips(length: UInt32, updates: [UInt32]) throws {
-        let client = try connectRaw(RequestMemory(limit: 8 << 20, holdsBackFrom: 0))
+        let client = try connectRaw(RequestMemory(limit: 8 << 20))
         try Self.announce(length, stream: 1, on: client)
         #expect(try client.readFrames() == updates.map { Frame(.windowUpdate, stream: 1, Frame.word($0)) })
     }
@@ -104,7 +112,7 @@ import Testing
     /// A distant client sends one window in each round trip. Messages that wait for memory add nothing to it.
     @Test(arguments: [(256, 28), (16, 8), (4, 0)])
     func theConnectionsWindowGrowsWithItsGrants(limit: Int, growth: Int) throws {
-        let client = try connectRaw(RequestMemory(limit: limit << 20, holdsBackFrom: 0))
+        let client = try connectRaw(RequestMemory(limit: limit << 20))
         for number in 0..<50 as Range<UInt32> { try Self.announce(1 << 20, stream: 2 * number + 1, on: client) }
         let updates = try client.frames(.windowUpdate).filter { $0.stream == 0 }
         #expect(updates == Array(repeating: Frame(.windowUpdate, stream: 0, Frame.word(4 << 20)), count: growth / 4))
@@ -116,19 +124,25 @@ import Testing
         #expect(ended.value == Array(repeating: .ok, count: 93))
     }
 
-    @Test func windowsAreNarrowWhileRequestsWait() throws {
-        let client = try connectRaw(RequestMemory(limit: 1 << 20, holdsBackFrom: 0))
-        func initialWindows() throws -> [[UInt8]] { try client.frames(.settings).map { Array($0.payload.suffix(4)) } }
-        try Self.announce(1 << 20, stream: 1, on: client)
-        try Self.announce(1 << 20, stream: 3, on: client)
-        #expect(try initialWindows() == [Frame.word(8197)])
-        for stream in [3, 1] as [UInt32] { try client.write(Frame(.reset, stream: stream, Frame.word(8))) }
-        try Self.announce(1 << 20, stream: 5, on: client)
-        #expect(try initialWindows() == [Frame.word(256 << 10)])
+    /// Go's client spends a window before it sends, even the one that it assumes until the server's settings have arrived.
+    @Test(arguments: [MemoryBudget.smallest, 4 << 30, 64 << 30]) func noWindowIsTakenBack(budget: Int) throws {
+        let client = try RawClient(methods: ["/t.T/Later": .unary { _, _ in }]) {
+            $0.limit(by: MemoryBudget(bytes: budget))
+        }
+        try client.open()
+        let memory = client.server.configuration.requestMemory
+        let taken = memory.granted.adopt(memory.limit, for: 0)
+        for stream in [1, 3] as [UInt32] { try Self.announce(1 << 20, stream: stream, on: client) }
+        try client.write(Frame(.settings, flags: Frame.acknowledgement))
+        for _ in 0..<5 { try client.write(Frame(.data, stream: 3, [UInt8](repeating: 1, count: 13_106))) }
+        let frames = try client.readFrames()
+        #expect(frames.count { $0.kind == Frame.Kind.settings.rawValue && $0.flags == 0 } == 1)
+        #expect(frames.allSatisfy { $0.stream == 0 } && client.channel.isActive)
+        withExtendedLifetime(taken) {}
     }
 
-    @Test func aClientThatSendsNothingLosesItsGrantToThoseWhoWait() throws {
-        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
+    @Test(arguments: [true, false]) func aClientThatSendsNothingLosesItsGrantToThoseWhoWait(isOn: Bool) throws {
+        let memory = RequestMemory(limit: 1 << 20, Self.policy(.stalledHolder, isOn: isOn))
         let silent = try connectRaw(memory)
         try Self.announce(2_000_000, stream: 1, on: silent)
         silent.loop.advanceTime(by: .seconds(60))
@@ -138,100 +152,47 @@ import Testing
         #expect(ended.value.isEmpty)
         silent.loop.advanceTime(by: .seconds(1))
         try wire.run()
-        #expect(ended.value == [.ok])
+        #expect(ended.value == (isOn ? [.ok] : []))
         #expect(try silent.frames(.headers).isEmpty, "its call goes on")
     }
 
-    @Test func grantsThatAreNotUsedHoldUpNobody() throws {
+    @Test func aRequestThatStallsAgainWithoutItsGrantEnds() throws {
         let memory = RequestMemory(limit: 1 << 20)
         let silent = try connectRaw(memory)
-        for stream in stride(from: UInt32(1), to: 20, by: 2) { try Self.announce(1 << 20, stream: stream, on: silent) }
-        try call("Now", bytes: 600_000, on: try connect(memory))
-        #expect(ended.value == [.ok])
-    }
-
-    @Test func requestsAreHeldBackOnceTheyHaveFilledHalfOfTheBacklog() throws {
-        let memory = RequestMemory(limit: 16 << 20)
-        let wire = try connect(memory)
-        try call("Later", bytes: 1 << 20, times: 40, on: wire)
-        #expect(memory.backlog.used >= memory.limit && calls.value.count < 30 && ended.value.isEmpty)
-        try answerAll(wire)
-        #expect(ended.value == Array(repeating: .ok, count: 40))
-        #expect(memory.used == 0)
-    }
-
-    /// Chunks of many requests in turns, where one without a window blocks all that follow it.
-    @Test func aProxyThatReadsInOrderGetsMoreGrantsEachSecond() throws {
-        let memory = RequestMemory(limit: 8 << 20, holdsBackFrom: 1 << 20, processMemory: 256 << 20)
-        let (client, chunk) = (try connectRaw(memory), [UInt8](repeating: 1, count: 4_000))
-        let streams = Array(stride(from: UInt32(1), to: 40, by: 2))
-        var (credit, seconds) = ([UInt32: Int](), 0)
-        for stream in streams { try Self.announce(400_000, stream: stream, on: client) }
-        try client.write(Frame(.settings, flags: Frame.acknowledgement))
-        func isOpen(_ stream: UInt32) throws -> Bool {
-            for update in try client.frames(.windowUpdate) {
-                credit[update.stream, default: 0] += update.payload.reduce(0) { $0 << 8 | Int($1) }
-            }
-            return RequestMemory.smallMessage + credit[stream, default: 0] >= chunk.count
-        }
-        for stream in repeatElement(streams, count: 100).joined() {
-            while try !isOpen(stream) {
-                seconds += 1
-                try #require(seconds <= 2)
-                client.loop.advanceTime(by: .seconds(1))
-            }
-            credit[stream, default: 0] -= chunk.count
-            try client.write(Frame(.data, stream: stream, chunk))
-        }
-        #expect(seconds > 0 && calls.value.count == streams.count)
-    }
-
-    /// With room to park it, and without.
-    @Test(arguments: [(8 << 20, true), (0, false)])
-    func aSlowUploadMakesRoomUntilItIsWhole(processMemory: Int, passes: Bool) throws {
-        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0, processMemory: processMemory)
-        let (slow, fast) = (try connectRaw(memory), try connect(memory))
-        try Self.announce(1_200_000, stream: 1, on: slow)
-        try call("Now", bytes: 500_000, on: fast)
-        #expect(ended.value.isEmpty)
-        slow.loop.advanceTime(by: .seconds(1))
-        try fast.run()
-        #expect(ended.value == (passes ? [.ok] : []))
-        for _ in 0..<100 { try slow.write(Frame(.data, stream: 1, [UInt8](repeating: 1, count: 12_000))) }
-        #expect(memory.granted.used == 1_200_000 && memory.parked.used == 0)
-        try answerAll(fast)
-        #expect(ended.value == [.ok] && memory.used == 0)
-    }
-
-    @Test func aRequestBehindUnusedGrantsTakesFewRoundTrips() throws {
-        let memory = RequestMemory(limit: 1 << 20)
-        let (silent, client) = (try connectRaw(memory), try connectRaw(memory))
         try Self.announce(2_000_000, stream: 1, on: silent)
-        try Self.announce(1_000_000, stream: 1, on: client)
-        try client.write(Frame(.settings, flags: Frame.acknowledgement))
-        var (sent, allowed) = (0, RequestMemory.smallMessage)
-        for _ in 0..<18 {
-            while sent + 1_000 <= min(allowed, 1_000_000) {
-                try client.write(Frame(.data, stream: 1, [UInt8](repeating: 1, count: 1_000)))
-                sent += 1_000
-            }
-            for update in try client.frames(.windowUpdate) where update.stream == 1 {
-                allowed += update.payload.reduce(0) { $0 << 8 | Int($1) }
-            }
-        }
-        #expect(calls.value.count == 1)
+        for _ in 0..<60 { try silent.write(Frame(.data, stream: 1, [UInt8](repeating: 1, count: 12_000))) }
+        try call("Now", bytes: 300_000, on: try connect(memory))
+        silent.loop.advanceTime(by: Self.stallTime + Self.stallTime)
+        #expect(try silent.frames(.headers).map(\.stream) == [1] && silent.channel.isActive)
     }
 
-    @Test func compressedRequestsPassUnusedGrantsWhileTheBacklogHasRoom() throws {
-        let client = try connectRaw(RequestMemory(limit: 1 << 20))
-        try Self.announce(2_000_000, stream: 1, on: client)
-        let packed = Gzip.compress([UInt8](repeating: 1, count: 600_000))
-        for stream in [3, 5, 7] as [UInt32] {
-            try client.write(Frame.call("/t.T/Later", stream: stream, [("grpc-encoding", "gzip")]))
-            let message = [1] + Frame.word(UInt32(packed.count)) + packed
-            try client.write(Frame(.data, flags: Frame.endStream, stream: stream, message))
+    @Test(arguments: [(2_000, true), (100, false)])
+    func aSlowSenderKeepsItsGrantUnlessItTrickles(bytesPerSecond: Int, keeps: Bool) throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let (slow, waiting) = (try connectRaw(memory), try connectRaw(memory))
+        try Self.announce(2_000_000, stream: 1, on: slow)
+        try Self.announce(500_000, stream: 1, on: waiting)
+        for _ in 0..<30 {
+            try slow.write(Frame(.data, stream: 1, [UInt8](repeating: 1, count: bytesPerSecond)))
+            slow.loop.advanceTime(by: .seconds(1))
         }
-        #expect(try calls.value.count == 2 && client.frames(.headers).isEmpty)
+        #expect(memory.granted.used == (keeps ? 2_000_000 : 500_000))
+    }
+
+    /// Each of these fits its first window, so it cannot be made to wait.
+    @Test(arguments: [true, false]) func aFloodThatCannotWaitIsRefusedBeforeOthersAre(isOn: Bool) throws {
+        let policy = Self.policy(.requestOverflow, isOn: isOn)
+        let memory = RequestMemory(limit: 1 << 20, policy)
+        let (flood, other) = (try connect(memory), try connect(memory))
+        try call("Later", bytes: 12_000, times: 300, on: flood)
+        #expect((policy.ledger.used(of: .requests) <= 2 * memory.limit) == isOn)
+        #expect(policy.ledger.times(.requestOverflow) == ended.value.count)
+        ended.value = []
+        try call("Now", bytes: 500_000, on: other)
+        try call("Now", on: flood)
+        #expect(ended.value == [.ok, .ok])
+        try answerAll(flood)
+        #expect(policy.ledger.used(of: .requests) == 0)
     }
 
     @Test(arguments: [(70_000, true), (1_000, false)])
@@ -245,29 +206,17 @@ import Testing
         #expect(client.channel.isActive == staysOpen)
     }
 
-    @Test func firstWindowsThatExceedTheGrantsManyTimesAreNotRefused() throws {
-        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 1 << 20, processMemory: 256 << 20)
-        let wires = try (0..<40).map { _ in try connect(memory) }
-        for wire in wires { try call("Later", bytes: 200_000, on: wire) }
-        #expect(calls.value.count == 40 && ended.value.isEmpty)
-    }
-
-    @Test(arguments: [(1, 512), (24, 6_144)])
-    func theBacklogMayTakeAQuarterOfTheMemory(gibibytes: Int, mebibytes: Int) {
-        #expect(RequestMemory(processMemory: gibibytes << 30).backlog.limit == mebibytes << 20)
-    }
-
     @Test func aSilentStreamLosesItsGrantToOneOnItsOwnConnection() throws {
-        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
+        let memory = RequestMemory(limit: 1 << 20)
         let client = try connectRaw(memory)
         try Self.announce(1 << 20, stream: 1, on: client)
         try Self.announce(500_000, stream: 3, on: client)
-        client.loop.advanceTime(by: .seconds(Int64(IncomingMessage.stallSeconds + 1)))
+        client.loop.advanceTime(by: Self.stallTime)
         #expect(memory.granted.used == 500_000)
     }
 
     @Test func aRequestLeavesTheQueueAtItsDeadline() throws {
-        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
+        let memory = RequestMemory(limit: 1 << 20)
         let client = try connectRaw(memory)
         try Self.announce(1 << 20, stream: 1, on: client)
         try client.write(Frame.call("/t.T/Later", stream: 3, [("grpc-timeout", "1S")]))
@@ -280,7 +229,7 @@ import Testing
 
     /// A write stays in the member's queue when its client gives up, so cancelling must not make room for more.
     @Test func aCancelledCallCountsUntilItsHandlerLetsGo() throws {
-        let memory = RequestMemory(limit: 8 << 20, holdsBackFrom: 0)
+        let memory = RequestMemory(limit: 8 << 20)
         let wire = try connect(memory)
         let cancelled = wire.client.unary("/t.T/Later", [UInt8](repeating: 1, count: 1 << 20)) { _ in }
         try wire.run()
@@ -292,7 +241,7 @@ import Testing
     }
 
     @Test func theBacklogBoundsTheNumberOfSmallCalls() throws {
-        let memory = RequestMemory(limit: 50 << 10)
+        let memory = RequestMemory(limit: 100 << 10)
         let (flood, other) = (try connect(memory), try connect(memory))
         try call("Later", times: 200, on: flood)
         #expect((100...120).contains(calls.value.count))
@@ -304,7 +253,7 @@ import Testing
     }
 
     @Test func aBodyOverHTTP1WaitsInTheSocket() throws {
-        let memory = RequestMemory(limit: 40_000, holdsBackFrom: 0)
+        let memory = RequestMemory(limit: 40_000)
         let clients = try (0..<3).map { _ in
             try RawClient({ $0.requestMemory = memory }, http: { $0.respond(HTTPResponse(status: 200)) })
         }
@@ -329,22 +278,23 @@ import Testing
         func read(context: ChannelHandlerContext) { reads += 1 }
     }
 
-    @Test func responsesWaitUntilEarlierOnesAreRead() throws {
-        let memory = ResponseMemory(limit: 2_000_000)
+    @Test(arguments: [true, false]) func responsesWaitUntilEarlierOnesAreRead(isOn: Bool) throws {
+        let policy = LoadPolicy(rules: LoadRules(without: isOn ? [] : [.responseMemory]))
+        let memory = ResponseMemory(limit: 2_000_000, policy)
         let (slow, other) = (
             try connect(RequestMemory(limit: .max), memory), try connect(RequestMemory(limit: .max), memory)
         )
         slow.serverChannel.isWritable = false
         try call("Read", times: 10, on: slow)
-        #expect(memory.used == 3 * 400_005)
+        guard isOn else { return #expect(!slow.serverChannel.isActive, "its responses have overflowed the memory") }
+        #expect(policy.ledger.used(of: .responses) == 3 * 400_005 && policy.ledger.times(.responseMemory) == 7)
         try call("Read", on: other)
         #expect(ended.value == [.ok])
-        slow.loop.advanceTime(by: .seconds(60))
         slow.serverChannel.isWritable = true
         slow.serverChannel.pipeline.fireChannelWritabilityChanged()
         try slow.run()
         #expect(ended.value == Array(repeating: .ok, count: 11))
-        #expect(memory.used == 0)
+        #expect(policy.ledger.used(of: .responses) == 0)
     }
 
     @Test func aClientThatReadsNothingLosesItsConnectionToThoseWhoWait() throws {
@@ -355,59 +305,70 @@ import Testing
         stalled.serverChannel.isWritable = false
         try call("Read", on: stalled)
         try call("Read", on: other)
-        stalled.loop.advanceTime(by: .seconds(Int64(UnreadResponses.stallSeconds)))
+        stalled.loop.advanceTime(by: .seconds(Int64(HolderProgress.stallSeconds)))
         #expect(stalled.serverChannel.isActive && ended.value.isEmpty)
         stalled.loop.advanceTime(by: .seconds(1))
         try other.run()
         #expect(!stalled.serverChannel.isActive && ended.value == [.ok])
     }
 
-    /// The link takes so many microseconds of each second.
-    @Test(arguments: [(0, 0), (100_000, 0), (1_000_000, StallDetector.maximumLinkWait)] as [(UInt64, Int)])
-    func theTimeOfAFullLinkIsNotHeldAgainstAReader(linkShare: UInt64, excused: Int) {
-        let (loop, budget) = (EmbeddedEventLoop(), SharedBudget(limit: 1))
-        let claims = [1, 2].map { budget.claim(1, for: $0, user: { 0 }, on: loop) {} }
-        let detector = StallDetector(budget, connection: 1, seconds: 5, isSending: false, on: loop)
-        var (time, acknowledged, isStalled) = (UInt64(0), UInt64(0), false)
-        detector.link = {
-            time += linkShare
-            return (time, acknowledged)
-        }
-        detector.start { isStalled = true }
-        detector.isHolding = true
-        for isFromSendBuffer in [false, true, true, false] {
-            if isFromSendBuffer {
-                acknowledged += UInt64(StallDetector.progress)
-            } else {
-                detector.note(moved: StallDetector.progress)
+    /// An API server or a proxy has all its calls on one connection. Here they wait for what its own paused stream holds.
+    @Test(arguments: [true, false]) func aPausedStreamDoesNotCostItsConnectionTheOtherCalls(isOn: Bool) throws {
+        let policy = Self.policy(.stalledHolder, isOn: isOn)
+        let (memory, streams) = (ResponseMemory(limit: 1_000_000, policy), Box<[StreamCall]>([]))
+        let wire = try Wire(
+            methods: [
+                "/t.T/Watch": .stream { call in
+                    streams.value.append(call)
+                    return Idle()
+                },
+                "/t.T/Read": .unary { call, _ in call.wait(for: 100_000, of: memory.budget) { _ in call.respond([]) } },
+            ], server: { $0.responseMemory = memory }, client: { $0.streamWindow = 70_000 })
+        let (paused, healthy) = (RecordingClientHandler(), RecordingClientHandler())
+        let stream = wire.client.stream("/t.T/Watch") { _ in paused }
+        _ = wire.client.stream("/t.T/Watch") { _ in healthy }
+        try wire.run()
+        stream.pauseReading()
+        streams.value[0].send([UInt8](repeating: 1, count: 700_000))
+        try wire.run()
+        wire.loop.advanceTime(by: .seconds(60))
+        #expect(!streams.value[0].isCancelled, "nobody waits")
+        try call("Read", on: wire)
+        wire.loop.advanceTime(by: .seconds(1))
+        streams.value[1].send([1])
+        stream.resumeReading()
+        #expect(streams.value[0].isCancelled == isOn && policy.ledger.times(.stalledHolder) == (isOn ? 1 : 0))
+        guard isOn else { return #expect(memory.budget.isWanted, "the read waits for as long as the stream is paused") }
+        try wire.run()
+        #expect(ended.value == [.ok] && healthy.messages == [[1]] && healthy.status == nil)
+        #expect(paused.status?.code == .internal && memory.used == 0)
+    }
+
+    /// Events cannot wait. The connection that leaves most unread loses them, and not the one whose event was too much.
+    @Test(arguments: [true, false]) func eventsThatOverflowTheMemoryCostTheLargestHolder(isOn: Bool) throws {
+        let policy = Self.policy(.responseOverflow, isOn: isOn)
+        let memory = ResponseMemory(limit: 1_000_000, policy)
+        let clients = try [18, 5].map { events in
+            let method = Method.stream { call in
+                for _ in 0..<events { call.send([UInt8](repeating: 1, count: 100_000)) }
+                return Idle()
             }
-            loop.advanceTime(by: .seconds(Int64(excused + 5)))
+            return try RawClient(methods: ["/t.T/Watch": method]) { $0.responseMemory = memory }
         }
-        #expect(!isStalled)
-        loop.advanceTime(by: .seconds(1))
-        #expect(isStalled)
-        withExtendedLifetime(claims) { detector.stop() }
+        for client in clients {
+            try client.open()
+            try client.write(Frame.call("/t.T/Watch", stream: 1))
+        }
+        #expect(try clients.map { try $0.frames(.reset).count } == [isOn ? 1 : 0, 0])
+        #expect((policy.ledger.used(of: .responses) < 2 * memory.limit) == isOn)
+        #expect(clients.map(\.channel.isActive) == [true, true])
     }
 
-    @Test func aFrozenReaderCannotKeepHalfOfTheMemory() throws {
-        let (requests, memory) = (RequestMemory(limit: .max), ResponseMemory(limit: 4_000_000))
-        let (frozen, other) = (try connect(requests, memory), try connect(requests, memory))
-        for wire in [frozen, other] {
-            wire.serverChannel.isWritable = false
-            try call("Read", times: 10, on: wire)
-        }
-        #expect(!memory.isUsedUp)
-        frozen.loop.advanceTime(by: .seconds(Int64(StallDetector.maximumLinkWait)))
-        #expect(frozen.serverChannel.isActive, "it may be a slow link behind a proxy")
-        frozen.loop.advanceTime(by: .seconds(Int64(UnreadResponses.stallSeconds + 1)))
-        #expect(!frozen.serverChannel.isActive)
-    }
-
-    /// Ten bodies fit into the events' own memory.
-    @Test(arguments: [(1, 0), (10, 0), (11, 400_000)])
-    func aBodyThatManyStreamsSendCountsOnce(bodies: Int, counted: Int) throws {
+    /// A body that is larger than the memory must still reach its watchers, and leave room for others.
+    @Test(arguments: [(400_000, 400_000), (3_000_000, 500_000)])
+    func aBodyThatManyStreamsSendCountsOnce(size: Int, counted: Int) throws {
         let memory = ResponseMemory(limit: 1_000_000)
-        let events = (0..<bodies).map { [UInt8](repeating: UInt8($0), count: 400_000) }
+        let events = [[UInt8](repeating: 1, count: size)]
         let method = Method.stream { call in
             for event in events { call.send(parts: [[1], event]) }
             return Idle()
@@ -435,24 +396,8 @@ import Testing
         func cancelled(_ reason: CancelReason) {}
     }
 
-    @Test(arguments: [true, false])
-    func slowSendersKeepTheirGrantsWhileTheLinkIsBusy(sendsAnything: Bool) throws {
-        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
-        let (slow, waiting) = (try connectRaw(memory), try connectRaw(memory))
-        try Self.announce(2_000_000, stream: 1, on: slow)
-        try Self.announce(500_000, stream: 1, on: waiting)
-        for _ in 0..<10 {
-            memory.granted.arrived.wrappingAdd(1 << 20, ordering: .relaxed)
-            if sendsAnything { try slow.write(Frame(.data, stream: 1, [1])) }
-            slow.loop.advanceTime(by: .seconds(1))
-        }
-        #expect(memory.granted.used == (sendsAnything ? 2_000_000 : 500_000))
-        slow.loop.advanceTime(by: .seconds(3))
-        #expect(memory.granted.used == 500_000)
-    }
-
     @Test func compressedRequestsWaitForWhatTheyInflateTo() throws {
-        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
+        let memory = RequestMemory(limit: 1 << 20)
         let client = try connectRaw(memory)
         let packed = Gzip.compress([UInt8](repeating: 1, count: 600_000))
         for stream in stride(from: UInt32(1), to: 20, by: 2) {
@@ -470,7 +415,7 @@ import Testing
     }
 
     @Test func aBodyOverHTTP2WaitsInFlowControl() throws {
-        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
+        let memory = RequestMemory(limit: 1 << 20)
         let client = try RawClient({ $0.requestMemory = memory }, http: { $0.respond(HTTPResponse(status: 200)) })
         try client.open()
         let head = [(":method", "POST"), (":scheme", "http"), (":path", "/a"), (":authority", "a")]
@@ -478,17 +423,17 @@ import Testing
             try client.write(Frame.headers(head + [("content-length", "600000")], stream: stream))
             try client.write(Frame(.data, stream: stream, [UInt8](repeating: 1, count: 10_000)))
         }
-        #expect(memory.granted.used == 600_000 && memory.granted.isWanted(byOthersThan: 0))
+        #expect(memory.granted.used == 600_000 && memory.granted.isWanted)
         try client.write(Frame(.reset, stream: 1, Frame.word(8)))
         client.loop.run()
-        #expect(memory.granted.used == 600_000 && !memory.granted.isWanted(byOthersThan: 0))
+        #expect(memory.granted.used == 600_000 && !memory.granted.isWanted)
         try client.write(Frame(.data, flags: Frame.endStream, stream: 3, []))
         #expect(try client.frames(.headers).map(\.stream) == [3])
         #expect(memory.used == 0)
     }
 
     @Test func aBodyOfUnknownLengthKeepsOnlyWhatItTakes() throws {
-        let (memory, requests) = (RequestMemory(limit: 8 << 20, holdsBackFrom: 0), Box<[HTTPCall]>([]))
+        let (memory, requests) = (RequestMemory(limit: 8 << 20), Box<[HTTPCall]>([]))
         let client = try RawClient({ $0.requestMemory = memory }, http: { requests.value.append($0) })
         let head = "POST /a HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n2710\r\n"
         try client.write(Array((head + String(repeating: "a", count: 10_000) + "\r\n0\r\n\r\n").utf8))

@@ -1,3 +1,4 @@
+import EtcdBudget
 import Testing
 
 @testable import EtcdRPC
@@ -11,9 +12,8 @@ import Testing
         Frame(.data, stream: stream, [0] + Frame.word(announced) + Array(repeating: 1, count: count))
     }
 
-    /// These clients never learn that their windows have narrowed.
     @Test func requestsThatWaitAreBoundedToo() throws {
-        let memory = RequestMemory(limit: 27_000)
+        let memory = RequestMemory(limit: 40_000)
         let clients = try (0..<4).map { _ in try RawClient(methods: Self.methods) { $0.requestMemory = memory } }
         for client in clients {
             try client.open()
@@ -64,7 +64,7 @@ import Testing
     }
 
     @Test func headsOverHTTP1ThatNeverEndAreBounded() throws {
-        let memory = RequestMemory(limit: 1_350)
+        let memory = RequestMemory(limit: 2_700)
         let clients = try (0..<4).map { _ in
             try RawClient(
                 { $0.requestMemory = memory }, http: { $0.respond(HTTPResponse(status: 200, text: "")) })
@@ -95,8 +95,9 @@ import Testing
     }
 
     /// Wrong requests that the server resets cost what resets of the client's own do.
-    @Test func makingTheServerResetEndsTheConnection() throws {
+    @Test(arguments: [true, false]) func makingTheServerResetEndsTheConnection(isOn: Bool) throws {
         let client = try RawClient(methods: Self.methods) {
+            $0.policy = LoadPolicy(rules: LoadRules(without: isOn ? [] : [.brokenStreams]))
             $0.resetBurst = 10
             $0.resetsPerSecond = 1
         }
@@ -105,6 +106,7 @@ import Testing
             #expect(client.channel.isActive)
             try client.write(Frame.headers([(":method", "POST")], stream: UInt32(2 * index + 1)))
         }
+        guard isOn else { return #expect(client.channel.isActive, "it can keep the event loop busy without end") }
         #expect(try client.frames(.goAway).first?.code == Self.enhanceYourCalm)
         #expect(!client.channel.isActive)
     }

@@ -1,5 +1,6 @@
 import EtcdApplier
 import EtcdBackend
+import EtcdBudget
 import EtcdDisk
 import EtcdMVCC
 import EtcdRPC
@@ -39,9 +40,10 @@ import Testing
 
     init() throws { store = try Store(backend: Backend(disk: MemoryDisk(), path: "db")) }
 
-    private func reads(quota: Int = 0) -> LargeReads {
+    private func reads(quota: Int = 0, without rules: Set<LoadRule> = []) -> LargeReads {
         LargeReads(
-            readers: .singleton, diskReaders: .singleton, memory: ResponseMemory(limit: 1 << 20),
+            readers: .singleton, diskReaders: .singleton,
+            memory: ResponseMemory(limit: 2 << 20, LoadPolicy(rules: LoadRules(without: rules))),
             publisher: store.publisher, quota: quota)
     }
 
@@ -92,8 +94,15 @@ import Testing
         (1 << 30, 0, "waits at 9"),
     ])
     func noReadKeepsPagesUntilTheQuotaIsReached(bytes: Int, quota: Int, outcome: String) throws {
-        let loop = EmbeddedEventLoop()
-        let reader = Reader(reads(quota: quota), loop)
+        #expect(try growFile(beside: Reader(reads(quota: quota), EmbeddedEventLoop()), bytes: bytes) == outcome)
+    }
+
+    @Test func withoutItsRuleAKeptViewGrowsTheFileBeyondTheQuota() throws {
+        let reader = Reader(reads(quota: 4 << 20, without: [.keptView]), EmbeddedEventLoop())
+        #expect(try growFile(beside: reader, bytes: 1 << 30) == "waits at 9")
+    }
+
+    private func growFile(beside reader: Reader, bytes: Int) throws -> String {
         try store.compact(at: 1)
         while true {
             store.publish()
@@ -104,6 +113,6 @@ import Testing
             _ = store.end()
             try store.backend.commitNow()
         }
-        #expect("\(reader.outcome) at \(store.backend.fileSize >> 20)" == outcome)
+        return "\(reader.outcome) at \(store.backend.fileSize >> 20)"
     }
 }

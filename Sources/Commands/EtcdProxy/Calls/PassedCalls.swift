@@ -23,8 +23,11 @@ final class PassedCalls: @unchecked Sendable {
 
     let upstream: Upstream
     let limits: Limits
+    /// The memory for large responses, from their first byte until the client has read them.
+    let responses: SharedBudget
 
-    init(_ upstream: Upstream, _ limits: Limits) {
+    init(_ upstream: Upstream, _ limits: Limits, responses: SharedBudget) {
+        self.responses = responses
         self.upstream = upstream
         self.limits = limits
     }
@@ -65,20 +68,20 @@ final class PassedCalls: @unchecked Sendable {
             [self] length in
             if let claim { return claim.resize(to: length) }
             guard length > Self.smallResponse else { return }
-            let budget = upstream.shares[call.peer].responses
-            claim = budget.take(length, for: call.connectionNumber)
+            claim = responses.take(length, for: call.connectionNumber)
             guard claim == nil else { return }
             guard Self.canBeSentLater(method, message) else {
-                return claim = budget.adopt(length, for: call.connectionNumber)
+                return claim = responses.adopt(length, for: call.connectionNumber)
             }
             inFlight?.cancel()
-            call.wait(for: length, of: budget) { [self] in
+            call.wait(for: length, of: responses) { [self] in
                 ask(method, call, caller, message, tour: tour, granted: $0, answer)
             }
         } _: { [self] result in
             do {
+                // The connection counts the response once it is queued.
+                defer { claim = nil }
                 try answer(accepted(result.get()))
-                if let claim { call.holdUntilSent(claim) }
             } catch {
                 call.fail(Status(error))
             }
@@ -152,7 +155,7 @@ final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
     func received(_ message: [UInt8]) {
         guard !isOver, !hasRequest else { return }
         hasRequest = true
-        call.wait(for: Self.buffered, of: calls.upstream.shares[call.peer].streamedResponses) { [self] claim in
+        call.wait(for: Self.buffered, of: calls.responses) { [self] claim in
             memory = claim
             forward(message)
         }

@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdClient
 import EtcdMessages
 import EtcdMetrics
@@ -33,7 +34,9 @@ final class ProxyServer: Sendable {
         self.logger = logger
         pages = ProxyPages(settings, upstream, metrics)
         registration = Registration(settings, upstream.etcd, logger)
-        let calls = PassedCalls(upstream, settings.limits)
+        var configuration = Server.Configuration()
+        configuration.limit(by: MemoryBudget(forProcessMemory: MemoryLimit.ofProcess))
+        let calls = PassedCalls(upstream, settings.limits, responses: configuration.responseMemory.budget)
         let keyspace = Keyspace(settings.namespace)
         let leased =
             settings.leasingPrefix.isEmpty
@@ -50,15 +53,9 @@ final class ProxyServer: Sendable {
             HealthService().methods,
             calls.methods(EtcdMethod.allCases),
         ]
-        var configuration = Server.Configuration()
         configuration.limitsClientResets = false
         configuration.maximumMessageSize = max(settings.limits.sent, configuration.maximumMessageSize)
         configuration.maximumConnections = DescriptorBudget.ofProcess.clients
-        // The senders bound what a client leaves unread.
-        configuration.pendingLimit = .max
-        // Responses to writes cannot wait. etcd's proxy holds each several times, and has run out of memory by then.
-        configuration.connectionPendingLimit = MemoryLimit.ofProcess / 2
-        configuration.requestMemory = RequestMemory(processMemory: MemoryLimit.ofProcess)
         configuration.maximumConcurrentStreams = settings.maximumStreams ?? Server.Configuration.unlimitedStreams
         configuration.keepaliveInterval = TimeAmount(clamping: settings.keepalive.interval)
         configuration.keepaliveTimeout = TimeAmount(clamping: settings.keepalive.timeout)

@@ -8,10 +8,6 @@ final class ClientShare {
     var streams = Allowance(limit: WaitingCalls.usualLimit)
     /// The memory for its watches: enough for half a million with typical keys.
     var watchBytes = Allowance(limit: 256 << 20)
-    /// The memory for large responses, from their first byte until the client has read them. Half is for those of any size.
-    let responses = SharedBudget(limit: 512 << 20)
-    /// The same for streamed responses, which a client may leave unread while it makes other calls.
-    let streamedResponses = SharedBudget(limit: 1 << 30)
     /// The number of its pending renewals.
     var renewals = 0
     /// The rest of the lock and election services, which limit their observers.

@@ -89,7 +89,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         self.context = context
         unread = UnreadResponses(
             of: server.configuration.responseMemory, connection: intake.number, on: context.eventLoop)
-        unread?.onStall(of: context.channel) { [self] in closeUnread() }
+        unread?.start(on: context.channel) { [self] in closeUnread() }
         let operations = context.pipeline.syncOperations
         do {
             encoder = try operations.context(handlerType: HTTPResponseEncoder.self)
@@ -167,7 +167,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private func expectRequest() {
         idleTimer?.cancel()
         guard let context else { return }
-        let (channel, enough) = (context.channel, intake.receivedBytes + StallDetector.progress)
+        let (channel, enough) = (context.channel, intake.receivedBytes + LinkProgress.progress)
         idleTimer = context.eventLoop.scheduleTask(in: server.configuration.idleTimeout) { [weak self] in
             guard let self else { return }
             // A client that is still reading the last response is not idle. It may pause until others need its memory.
@@ -228,6 +228,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     /// Queues a chunk of the body. Unless it `flushes`, more or the end follows at once.
     func write(_ bytes: [UInt8], flushes: Bool) {
         guard context != nil, !bytes.isEmpty else { return }
+        unread?.noteResponse(bytes.count)
         pendingBytes += bytes.count
         if pendingBytes >= server.configuration.highWaterMark { producerWaits = true }
         waiting.append(PendingWrite(bytes: bytes[...], isChunk: isChunked))
@@ -309,7 +310,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         promise.futureResult.assumeIsolatedUnsafeUnchecked().whenComplete { [self] _ in
             givenBytes -= count
             pendingBytes -= count
-            unread?.stall.note(moved: count)
+            unread?.takenBytes += count
             wasTaken()
         }
         encoder.write(NIOAny(buffer), promise: promise)

@@ -1,7 +1,7 @@
 import NIOCore
 
 /// Admits the requests of an HTTP/1.1 connection or WebSocket: it counts what later handlers keep of them, and stops
-/// reading the socket while a large one is held back.
+/// reading the socket while a large one waits for memory.
 final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -31,15 +31,19 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
-        stall = StallDetector(
-            server.configuration.requestMemory.granted, connection: number, seconds: IncomingMessage.stallSeconds,
-            isSending: true,
-            on: context.eventLoop)
-        stall?.onSecond = { [self] in incoming.park(in: server.configuration.requestMemory) }
-        stall?.start { [self] in
-            incoming.claim = nil
-            if !update() { refuse() }
-        }
+        stall = StallDetector(server.configuration.requestMemory.evictor, connection: number, on: context.eventLoop)
+        stall?.start(
+            MemoryHolder(
+                movedBytes: { [self] in receivedBytes }, countSecond: { [self] isStalled in isStalled ? expected : 0 },
+                evict: { [self] _, isStalled in
+                    if isStalled { evict() }
+                    return isStalled
+                }))
+    }
+
+    /// As on HTTP/2, a request that stalls loses its grant first, and ends if it stalls again.
+    private func evict() {
+        if incoming.claim.take() == nil || !update() { refuse() }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) { leave() }
@@ -109,7 +113,7 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
             }
             incoming = IncomingMessage(phase: claim.isGranted ? .open : .waiting, claim: claim)
         }
-        stall?.isHolding = incoming.phase == .open && incoming.claim != nil
+        stall?.isHolding = incoming.phase == .open
         if owesRead, !isHeldBack {
             owesRead = false
             context?.read()
@@ -117,7 +121,7 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
         return backlog.change(by: incoming.uncovered(count) - backlog.count)
     }
 
-    private var isHeldBack: Bool { incoming.phase == .waiting && server.configuration.requestMemory.holdsBack }
+    private var isHeldBack: Bool { incoming.phase == .waiting }
 
     func read(context: ChannelHandlerContext) {
         if isHeldBack { owesRead = true } else { context.read() }
@@ -127,7 +131,6 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
         let bytes = unwrapInboundIn(data)
         let arrived = bytes.readableBytes
         receivedBytes += arrived
-        stall?.note(moved: arrived)
         hasProgressed = false
         context.fireChannelRead(wrapInboundOut(bytes))
         undecoded = hasProgressed || self.context == nil ? 0 : undecoded + arrived

@@ -65,7 +65,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
         intake.expect(nil)
         unread = UnreadResponses(
             of: server.configuration.responseMemory, connection: intake.number, on: context.eventLoop)
-        unread?.onStall(of: context.channel) { [self] in self.context?.close(promise: nil) }
+        unread?.start(on: context.channel) { [self] in self.context?.close(promise: nil) }
         encoder = try? context.pipeline.syncOperations.context(handlerType: WebSocketFrameEncoder.self)
         let interval = server.configuration.idleTimeout
         keepalive = context.eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { [self] _ in
@@ -247,6 +247,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
 
     private func sendLine() {
         guard context != nil, !line.isEmpty else { return }
+        unread?.noteResponse(line.count)
         pendingBytes += line.count
         if pendingBytes >= server.configuration.highWaterMark { producerWaits = true }
         messages.append(line[...])
@@ -297,7 +298,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
     private func wrote(_ count: Int) {
         isSliceUnderWay = false
         hasProgress = true
-        unread?.stall.note(moved: count)
+        unread?.takenBytes += count
         forget(count)
         guard let context else { return }
         if isOver, !isClosing, messages.isEmpty { return context.close(promise: nil) }

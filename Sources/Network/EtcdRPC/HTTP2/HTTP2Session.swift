@@ -293,8 +293,6 @@ final class HTTP2Session: @unchecked Sendable {
 
     /// Lets the peer send `ahead` bytes on `stream` beyond a full initial window; fewer if it is negative. An update of
     /// less than half a `window` is left for later.
-    ///
-    /// The credit is relative to the initial window, so it stays right while a change of that is on its way.
     func openWindow(of stream: HTTP2Stream, ahead: Int, window: Int) {
         guard let raw, stream.session != nil, !stream.remoteEnded else { return }
         let initial = Int(nghttp2_session_get_local_settings(raw, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE))
@@ -312,24 +310,8 @@ final class HTTP2Session: @unchecked Sendable {
         return nghttp2_session_get_stream_remote_window_size(raw, stream.id) > 0
     }
 
-    /// The queued bytes, without shared ones, of the streams for which it has none.
-    var pausedBytes: Int {
-        streams.reduce(0) {
-            let own = $1.outbound.pendingBytes - $1.outbound.sharedBytes
-            return own > 0 && !maySend(on: $1) ? $0 + own : $0
-        }
-    }
-
     /// Half of what HTTP/2 allows, which leaves room for the initial window to grow.
     private static let largestWindow = 1 << 30
-
-    /// Changes the window with which streams begin, and that of open streams by as much.
-    func submitInitialWindow(_ size: Int) {
-        guard let raw else { return }
-        var entry = nghttp2_settings_entry(
-            settings_id: Int32(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue), value: UInt32(size))
-        nghttp2_submit_settings(raw, Self.noFlags, &entry, 1)
-    }
 
     /// Keeps count of what the streams have queued.
     func queued(_ count: Int) { pendingBytes += count }

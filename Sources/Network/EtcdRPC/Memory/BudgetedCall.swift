@@ -78,16 +78,7 @@ extension UnaryCall: BudgetedCall {
     /// Whether a response may be built and sent right now, without a claim. Only on `eventLoop`.
     /// - Parameter size: its length, which is asked for only when memory is short.
     package func hasRoom(in memory: ResponseMemory, for size: () -> Int) -> Bool {
-        if memory.used < memory.limit / 2 || memory.budget.hasRoom(for: connectionNumber) { return true }
-        return size() <= RequestMemory.smallMessage && !isOverdrawn
-    }
-
-    /// If the call has its response, keeps `claim` until the HTTP/2 stream that carries that has closed. Only on `eventLoop`.
-    package func holdUntilSent(_ claim: SharedBudget.Claim) {
-        switch carrier {
-        case .stream(let stream): if stream.isFinished { stream.hold(claim) }
-        case .local(let call): if call.isFinished { call.link?.hold(claim) }
-        }
+        memory.budget.hasRoom(for: connectionNumber) || size() <= RequestMemory.smallMessage
     }
 
     /// Stops counting the request, for a call that may last for hours and is bounded otherwise. Only on `eventLoop`.

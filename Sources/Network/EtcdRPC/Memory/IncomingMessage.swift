@@ -9,10 +9,6 @@ struct IncomingMessage {
         case open
     }
 
-    /// How long a client may send nothing of a granted message while others wait. It then loses the grant, not the call:
-    /// the rest counts as backlog. So this can be short.
-    static let stallSeconds = 2
-
     var phase = Phase.none
     /// The length that the message's prefix has announced; 0 for a small one.
     var length = 0
@@ -28,14 +24,9 @@ struct IncomingMessage {
         return claim.take()
     }
 
-    func park(in memory: RequestMemory) {
-        if phase == .open { claim?.park(in: memory.parked) }
-    }
-
     /// The message is whole. If it has arrived as backlog, it has nothing to wait for any more.
     mutating func complete() {
         if phase == .waiting { claim = nil }
-        claim?.unpark()
         (phase, length) = (.none, 0)
     }
 }

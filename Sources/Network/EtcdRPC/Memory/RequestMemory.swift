@@ -1,11 +1,10 @@
+import EtcdBudget
+
 /// The memory that the requests of all connections take, from their first bytes until their responses.
 ///
-/// A large request asks for the memory of all of it, so that it can finish whatever others do. What arrives without such a
-/// grant is the *backlog*: small requests, unusually large headers, and large requests that wait. Those go on arriving until the
-/// backlog is as large as the grants, and only then does flow control hold them back. Only when it is full are requests refused.
-///
-/// Waiting for the store costs a caller nothing, but waiting for others' uploads does. So every second the grants that are still
-/// arriving are *parked* until they have, and the next requests get their places.
+/// A large request asks for a *grant* of its whole length, so that it can finish whatever others do, and waits for that in flow
+/// control. What arrives without a grant is the *backlog*: small requests, unusually large headers, and the first window of each
+/// request that waits. Those bytes can no longer wait, so requests are refused when the backlog is full.
 public final class RequestMemory: Sendable {
     /// A request or response up to this length does not ask for memory, and so never waits behind large ones.
     package static let smallMessage = 8 << 10
@@ -17,44 +16,38 @@ public final class RequestMemory: Sendable {
     /// Keeps a disk busy with the largest requests, also from far away.
     static let usualLimit = 256 << 20
 
-    /// The limit of the granted bytes. The backlog may take at least twice as much.
+    /// The limit of the granted bytes. The backlog may take as much again.
     public let limit: Int
     let granted: SharedBudget
-    let parked: SharedBudget
     /// Nobody waits for this one: its bytes have arrived.
     let backlog: SharedBudget
-    /// The backlog from which requests that wait are held back.
-    private let holdsBackFrom: Int
+    let evictor: Evictor
 
     /// A budget of `limit` bytes.
-    public convenience init(limit: Int) { self.init(limit: limit, holdsBackFrom: limit) }
+    public convenience init(limit: Int) { self.init(limit: limit, LoadPolicy()) }
 
-    /// The budget of a process that may use `memory` bytes. etcd needs several times a request's length, so it would hardly survive
-    /// more than these parts of it.
-    package convenience init(processMemory memory: Int) {
-        self.init(limit: Self.usualLimit, holdsBackFrom: Self.usualLimit, processMemory: memory)
-    }
-
-    init(limit: Int, holdsBackFrom: Int, processMemory: Int = 0) {
+    init(limit: Int, _ policy: LoadPolicy) {
+        let account = MemoryAccount(.requests, policy)
         self.limit = limit
-        self.holdsBackFrom = holdsBackFrom
-        granted = SharedBudget(limit: limit)
-        parked = SharedBudget(limit: processMemory / 8)
-        backlog = SharedBudget(limit: max(min(limit, .max / 2) * 2, processMemory / 4))
+        granted = SharedBudget(limit: limit, in: account, rule: .requestMemory)
+        backlog = SharedBudget(limit: limit, in: account, rule: .requestOverflow)
+        // Nobody can wait for the backlog, so it counts as wanted before it is full.
+        evictor = Evictor(policy) { [granted, backlog] in
+            granted.isWanted || backlog.used > limit / 2 ? .waiting : .none
+        }
     }
 
     /// The bytes in use, without the connections' allowances.
-    public var used: Int { granted.used + parked.used + backlog.used }
-
-    /// Whether bytes that have really arrived leave no room for requests without a grant. Grants alone must not stop them: their
-    /// senders may have fallen silent, or stand behind a waiting request in a proxy that reads its client in order.
-    var holdsBack: Bool { backlog.used >= holdsBackFrom }
+    public var used: Int { granted.used + backlog.used }
 
     /// Counts a whole request of `count` bytes that came on no HTTP/2 stream of its own. Nil if the backlog is full and
     /// the request is not small.
     package func keep(_ count: Int) -> SharedBudget.Claim? {
         // Without a connection to tell them apart, such requests may all use the whole backlog.
-        guard count <= Self.smallMessage || backlog.used < backlog.limit else { return nil }
+        guard count <= Self.smallMessage || backlog.add(0, for: 0, if: { $0.free > 0 }) else {
+            backlog.noteRule()
+            return nil
+        }
         return backlog.adopt(count + Self.callOverhead, for: 0)
     }
 }
@@ -63,6 +56,10 @@ public final class RequestMemory: Sendable {
 ///
 /// Confined to the connection's event loop.
 final class Backlog {
+    /// A connection may hold this many times what is free. So one can use most of the backlog, and those that hold most are refused
+    /// first.
+    private static let heldPerFree = 8
+
     private let budget: SharedBudget
     private let connection: UInt64
     private let block: Int
@@ -80,20 +77,18 @@ final class Backlog {
     deinit { if taken > 0 { budget.note(-taken, for: connection) } }
 
     /// Counts `growth` more bytes, or fewer. Returns false if there is no room; the caller then drops them, and says so.
-    /// - Parameter isWhole: whether they are a whole request. Such may use the last quarter of the backlog on any
-    ///   connection, so that they find room beside the unfinished ones of their own.
+    /// - Parameter isSmall: whether they are a small request, which may use what is free however much its connection holds.
     @discardableResult
-    func change(by growth: Int, isWhole: Bool = false) -> Bool {
+    func change(by growth: Int, isSmall: Bool = false) -> Bool {
         count += growth
         let needed = max(0, count - RequestMemory.connectionAllowance)
         if needed > taken {
             guard growth > 0 else { return true }
             let more = needed - taken + block
             let fits = budget.add(more, for: connection) {
-                // The third quarter is for the last windows of those that are held back.
-                $0.used < (isWhole || $0.isWithinShare(connection) ? $0.limit : $0.limit / 4 * 3)
+                $0.free > (isSmall ? 0 : $0.held(by: connection) / Self.heldPerFree)
             }
-            if fits { taken += more }
+            if fits { taken += more } else { budget.noteRule() }
             return fits
         }
         let spare = taken - needed

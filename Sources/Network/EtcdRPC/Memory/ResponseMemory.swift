@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdSockets
 import NIOCore
 
@@ -9,18 +10,24 @@ public final class ResponseMemory: Sendable {
     /// What a connection may leave unread in any case: enough for a client that reads.
     public static let connectionAllowance = 64 << 10
 
-    /// The limit in bytes. One response may exceed it, modest ones by a quarter, and each connection by its allowance.
+    /// The bytes up to which responses are granted memory. Those that cannot wait, such as events, may take as much again.
     public var limit: Int { budget.limit }
     package let budget: SharedBudget
+    /// Has the bytes of ``budget``, and whatever else the server keeps for responses.
+    package let account: MemoryAccount
     let bodies: SharedBodies
+    let evictor: Evictor
 
     /// A budget of `limit` bytes.
-    public convenience init(limit: Int) { self.init(limit: limit, processMemory: 0) }
+    public convenience init(limit: Int) { self.init(limit: limit, LoadPolicy()) }
 
-    /// A crowd of slow readers may also take a quarter of `processMemory`. etcd would hold all of their responses, and not a chunk of each.
-    package init(limit: Int, processMemory: Int) {
-        budget = SharedBudget(limit: limit, parkingLimit: processMemory / 4)
+    package init(limit: Int, _ policy: LoadPolicy) {
+        account = MemoryAccount(.responses, policy)
+        budget = SharedBudget(limit: limit, in: account, rule: .responseMemory)
         bodies = SharedBodies(in: budget)
+        evictor = Evictor(policy) { [account, budget] in
+            account.used / 2 >= limit ? .overflow : budget.isWanted ? .waiting : .none
+        }
     }
 
     /// The bytes in use.
@@ -29,9 +36,8 @@ public final class ResponseMemory: Sendable {
     /// Whether the memory is exhausted.
     public var isUsedUp: Bool { used >= limit }
 
-    /// Whether responses that did not ask, such as events of watches, have taken as much again as the limit. Connections
-    /// that leave more than their allowance unread are closed then.
-    package var isOverrun: Bool { used / 2 >= limit }
+    /// Whether a response that cannot wait must be refused, because such responses have taken as much again as the limit.
+    package func refusesUnasked() -> Bool { account.used / 2 >= limit && account.policy.applies(.responseOverflow) }
 
     /// Reserves `count` bytes. Returns false, and reserves none, if that would go beyond the limit.
     public func reserve(_ count: Int) -> Bool { budget.add(count, for: 0) { count <= $0.limit - $0.used } }
@@ -44,45 +50,51 @@ public final class ResponseMemory: Sendable {
 ///
 /// Confined to the connection's event loop.
 final class UnreadResponses {
-    /// How long a client may read nothing while others wait for its memory. It loses its connection, so this leaves room
-    /// for several retransmissions on a long link.
-    static let stallSeconds = 5
-
     private let budget: SharedBudget
-    private let connection: UInt64
     let stall: StallDetector
-    private(set) var count = 0
+    /// The unread bytes, and how many of those count in the budget for this connection.
+    private(set) var (total, counted) = (0, 0)
+    /// The longest response since nothing was unread. One huge response is not the client's fault; many that wait together are.
+    private(set) var longest = 0
+    /// How many bytes of responses the socket has taken.
+    var takenBytes = 0
 
     init(of memory: ResponseMemory, connection: UInt64, on eventLoop: any EventLoop) {
         budget = memory.budget
-        self.connection = connection
-        stall = StallDetector(
-            budget, connection: connection, seconds: Self.stallSeconds, isSending: false, on: eventLoop)
+        stall = StallDetector(memory.evictor, connection: connection, on: eventLoop)
     }
 
-    /// Sets how the connection of a stalled client is closed. One that holds no more than its share, such as a paused
-    /// watcher, is spared until the whole budget is used up.
-    /// - Parameter pausedBytes: how many of ``count`` are on streams whose own windows are shut. Claims do not know their streams, so
-    ///   the same part of those counts as paused.
-    func onStall(of channel: any Channel, pausedBytes: @escaping () -> Int = { 0 }, _ close: @escaping () -> Void) {
-        stall.link = {
-            let info = TCPInfo(channel)
-            return (info.linkTime, info.acknowledgedBytes)
-        }
-        stall.onSecond = { [self] in
-            budget.park(connection, pausedPart: min(1, Double(pausedBytes()) / Double(max(1, count))))
-        }
-        stall.start { [budget, connection] in
-            if budget.used >= budget.limit || !budget.isWithinShare(connection) { close() }
+    /// Starts to follow a connection with many calls. See ``MemoryHolder``.
+    func start(on channel: any Channel, countSecond: @escaping (Bool) -> Int, evict: @escaping (LoadRule, Bool) -> Bool)
+    {
+        // A full send buffer takes nothing for a long time, although the client reads from it.
+        let moved = { [self] in takenBytes + Int(truncatingIfNeeded: TCPInfo(channel).acknowledgedBytes) }
+        stall.start(MemoryHolder(movedBytes: moved, countSecond: countSecond, evict: evict))
+    }
+
+    /// Starts to follow a connection with a single call, which can lose its memory only by being closed.
+    func start(on channel: any Channel, close: @escaping () -> Void) {
+        start(on: channel) { [self] isStalled in
+            isStalled ? total : 0
+        } evict: { rule, isStalled in
+            guard isStalled || rule == .responseOverflow else { return false }
+            close()
+            return true
         }
     }
+
+    /// A response of `length` bytes is being queued.
+    func noteResponse(_ length: Int) { longest = max(longest, length) }
 
     /// Sets how many bytes are unread, and how many of those ``SharedBodies`` counts.
     func note(_ unread: Int, shared: Int = 0) {
-        let isHolding = unread > ResponseMemory.connectionAllowance
-        if isHolding != stall.isHolding { stall.isHolding = isHolding }
-        guard unread - shared != count else { return }
-        budget.note(unread - shared - count, for: connection)
-        count = unread - shared
+        if unread == 0 { longest = 0 }
+        guard unread != total else { return }
+        if unread - shared != counted { budget.note(unread - shared - counted, for: stall.connection) }
+        (total, counted) = (unread, unread - shared)
+        let allowance = ResponseMemory.connectionAllowance
+        if (unread > allowance) != stall.isHolding { stall.isHolding = unread > allowance }
+        let excess = max(0, unread - longest) / allowance * allowance
+        if stall.isHolding, excess != stall.holding.excess { stall.note(excess: excess) }
     }
 }

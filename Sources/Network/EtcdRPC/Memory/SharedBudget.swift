@@ -13,20 +13,29 @@ package final class SharedBudget: Sendable {
     private let state: Mutex<State>
     /// A copy of the budget's count, so that asking costs no lock.
     private let bytes = Atomic<Int>(0)
+    private let account: MemoryAccount?
+    private let rule: LoadRule?
 
-    /// How many bytes of granted requests have arrived so far, over all connections.
-    let arrived = Atomic<Int>(0)
+    /// A budget of something other than a member's memory, such as threads.
+    package init(limit: Int) {
+        (self.limit, account, rule) = (limit, nil, nil)
+        state = Mutex(State(budget: ByteBudget(limit: limit)))
+    }
 
-    package init(limit: Int, parkingLimit: Int = 0) {
-        self.limit = limit
-        state = Mutex(State(budget: ByteBudget(limit: limit, parkingLimit: parkingLimit)))
+    /// A budget whose bytes count in `account`, and whose limit is enforced by `rule`.
+    package init(limit: Int, in account: MemoryAccount, rule: LoadRule) {
+        (self.limit, self.account, self.rule) = (limit, account, rule)
+        state = Mutex(State(budget: ByteBudget(limit: account.policy.rules.has(rule) ? limit : .max)))
     }
 
     package var used: Int { bytes.load(ordering: .relaxed) }
 
     private func change<Result: Sendable>(_ body: (inout State) -> Result) -> Result {
         state.withLock { state in
-            defer { bytes.store(state.budget.used, ordering: .relaxed) }
+            defer {
+                let growth = state.budget.used - bytes.exchange(state.budget.used, ordering: .relaxed)
+                if growth != 0 { account?.change(by: growth) }
+            }
             return body(&state)
         }
     }
@@ -35,13 +44,11 @@ package final class SharedBudget: Sendable {
         used < limit / 2 || state.withLock { $0.budget.hasRoom(for: connection) }
     }
 
-    func isWithinShare(_ connection: UInt64) -> Bool { state.withLock { $0.budget.isWithinShare(connection) } }
+    /// Whether any claim waits.
+    var isWanted: Bool { state.withLock { $0.budget.waiting > 0 } }
 
-    func held(by connection: UInt64) -> Int { state.withLock { $0.budget.held(by: connection) } }
-
-    func isWanted(byOthersThan connection: UInt64?) -> Bool {
-        state.withLock { $0.budget.isWanted(byOthersThan: connection) }
-    }
+    /// The limit has made a call wait, or has refused it.
+    func noteRule() { if let rule { account?.policy.ledger.note(rule) } }
 
     /// Counts `count` bytes if `allows` says so.
     func add(_ count: Int, for connection: UInt64, if allows: (ByteBudget) -> Bool) -> Bool {
@@ -55,19 +62,9 @@ package final class SharedBudget: Sendable {
     /// Counts `count` bytes that are in memory already; negative when they have been freed.
     func note(_ count: Int, for connection: UInt64) {
         guard count < 0 else { return change { $0.budget.add(count, for: connection) } }
-        wake { $0.release(-count, of: connection) }
-    }
-
-    /// See `ByteBudget.park(_:paused:)`.
-    /// - Parameter pausedPart: of all that the connection holds, from 0 to 1.
-    func park(_ connection: UInt64, pausedPart: Double) {
-        wake { $0.park(connection, paused: Int(Double($0.held(by: connection)) * pausedPart)) }
-    }
-
-    func paused(of connection: UInt64) -> Int { state.withLock { $0.budget.paused(of: connection) } }
-
-    private func wake(_ grant: (inout ByteBudget) -> [ByteBudget.Ticket]) {
-        let wakers = change { state in grant(&state.budget).compactMap { state.wakers.removeValue(forKey: $0) } }
+        let wakers = change { state in
+            state.budget.release(-count, of: connection).compactMap { state.wakers.removeValue(forKey: $0) }
+        }
         for wake in wakers { wake() }
     }
 
@@ -98,7 +95,10 @@ package final class SharedBudget: Sendable {
             state.wakers[ticket] = wake
             return ticket
         }
-        if let ticket { claim.wait = Claim.Wait(ticket: ticket, user: user, granted: granted) }
+        if let ticket {
+            claim.wait = Claim.Wait(ticket: ticket, user: user, granted: granted)
+            noteRule()
+        }
         return claim
     }
 
@@ -111,9 +111,7 @@ package final class SharedBudget: Sendable {
             var granted: () -> Void
         }
 
-        private var budget: SharedBudget
-        /// The budget that a parked claim goes back to.
-        private var home: SharedBudget?
+        private let budget: SharedBudget
         private let connection: UInt64
         package private(set) var bytes: Int
         fileprivate var wait: Wait?
@@ -132,20 +130,6 @@ package final class SharedBudget: Sendable {
         var isGranted: Bool { wait == nil }
 
         fileprivate func wake() { wait.take()?.granted() }
-
-        /// Moves a granted claim to `other`, if that has room.
-        func park(in other: SharedBudget) {
-            guard home == nil, other.add(bytes, for: connection, if: { $0.used < $0.limit }) else { return }
-            home = exchange(&budget, with: other)
-            home?.note(-bytes, for: connection)
-        }
-
-        /// Moves it back, whether there is room or not.
-        func unpark() {
-            guard let home = home.take() else { return }
-            home.note(bytes, for: connection)
-            exchange(&budget, with: home).note(-bytes, for: connection)
-        }
 
         /// Corrects a granted claim to what the work really takes. That never waits: who holds memory must be able to
         /// finish.

@@ -137,12 +137,6 @@ public struct UnaryCall: Sendable {
     /// Whether the call was cancelled before its response. Only on `eventLoop`.
     public var isCancelled: Bool { carrier.isCancelled }
 
-    /// Whether the response memory is exhausted and this call's connection exceeds its allowance, so that even a
-    /// small response should wait. Only on `eventLoop`.
-    public var isOverdrawn: Bool {
-        if case .stream(let stream) = carrier { stream.connection.isOverdrawn } else { false }
-    }
-
     /// Calls `hook` once, on the event loop, when the call is cancelled before its response. Only on `eventLoop`; a
     /// second hook replaces the first.
     public func onCancel(_ hook: @escaping (CancelReason) -> Void) {

@@ -2,6 +2,9 @@
 ///
 /// Confined to the connection's event loop.
 package struct LinkProgress {
+    /// Moving this many bytes is progress; a trickle is not.
+    static let progress = 64 << 10
+
     private let stream: ServerStream
     private var sentByStream = 0
     private var sentByConnection = 0
@@ -15,7 +18,7 @@ package struct LinkProgress {
     package mutating func check() -> Bool {
         guard let session = stream.session else { return false }
         defer { (sentByStream, sentByConnection) = (stream.outbound.takenBytes, session.sentBytes) }
-        return session.sentBytes - sentByConnection >= StallDetector.progress
+        return session.sentBytes - sentByConnection >= Self.progress
             && (stream.outbound.takenBytes != sentByStream || session.maySend(on: stream))
     }
 }

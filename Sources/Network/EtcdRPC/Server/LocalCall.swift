@@ -200,7 +200,7 @@ public final class LocalCall: ClaimHolder, @unchecked Sendable {
             return answer(Metadata())
         }
         let memory = server.configuration.responseMemory
-        guard length <= Self.maximumResponseBytes, !memory.isOverrun else {
+        guard length <= Self.maximumResponseBytes, !memory.refusesUnasked() else {
             let status =
                 length > Self.maximumResponseBytes
                 ? UnaryCall.tooLong(length, maximum: Self.maximumResponseBytes) : server.configuration.overloadRefusal

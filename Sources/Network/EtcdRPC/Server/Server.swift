@@ -1,3 +1,5 @@
+import EtcdBudget
+import EtcdFlowControl
 import EtcdSockets
 import EtcdTLS
 import NIOConcurrencyHelpers
@@ -59,10 +61,11 @@ public final class Server: Sendable {
         /// The error for a client whose own requests or responses help to exhaust this memory.
         public var overloadRefusal = Status(
             .resourceExhausted, "grpc: too many requests are unfinished or responses unread")
+        /// The rules for load that the server follows.
+        var policy = LoadPolicy()
         /// A number for the user who makes a call, so that users take turns when they wait for memory.
         package var user: (@Sendable (UnaryCall) -> UInt64)?
-        /// The flow-control window of a stream: how many bytes a client may send unasked. It is smaller on a connection
-        /// whose requests have to wait for memory.
+        /// The flow-control window of a stream: how many bytes a client may send unasked.
         public var streamWindow: Int32 = 256 * 1024
         /// The flow-control window of a connection, in bytes. It opens as bytes arrive, so streams that wait do not use
         /// it up. It grows for messages whose memory is granted.
@@ -96,6 +99,20 @@ public final class Server: Sendable {
 
         /// The defaults.
         public init() {}
+
+        /// Lets `budget` alone bound the memory of requests and responses.
+        package mutating func limit(by budget: MemoryBudget, _ policy: LoadPolicy = LoadPolicy()) {
+            self.policy = policy
+            requestMemory = RequestMemory(limit: budget[.requests] / 2, policy)
+            responseMemory = ResponseMemory(limit: budget[.responses] / 2, policy)
+            (pendingLimit, connectionPendingLimit) = (.max, .max)
+            // A window cannot be taken back, since a client may have spent it already. That includes HTTP/2's own first window.
+            let share = requestMemory.limit / Self.waitingCalls
+            streamWindow = Int32(max(LinkWindow.initialSize, min(share, Int(streamWindow))))
+        }
+
+        /// The first windows of this many calls fit into the backlog of requests, unless the budget is small.
+        private static let waitingCalls = 5_000
 
         var keepalive: HTTP2Connection.Keepalive {
             HTTP2Connection.Keepalive(interval: keepaliveInterval, timeout: keepaliveTimeout)

@@ -1,6 +1,6 @@
 import CEtcdNGHTTP2
+import EtcdBudget
 import EtcdFlowControl
-import EtcdWireFormat
 import NIOCore
 
 /// The server's side of one HTTP/2 connection: its calls, their deadlines, and the bounds on what a client may do.
@@ -25,28 +25,25 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private var hasSentFinalGoAway = false
     /// Names the connection in budgets.
     let number: UInt64
-    private let memory: ResponseMemory
     private let unread: UnreadResponses
-    /// The longest response since the queues were last empty.
-    private var maximumResponse = 0
-    /// How many bytes the session had sent at the last flush.
-    private var sentBytes = 0
     private let backlog: Backlog
     private let backlogLimit: Int
-    /// Watches the client while it has been granted memory for messages that are still arriving.
-    let sending: StallDetector
-    /// The length of those messages. They have their memory, so the connection's window grows by as much: it would limit a
-    /// distant client to one window in each round trip.
-    var grantedBytes = 0 {
+    /// Watches the client while messages that were admitted are still arriving.
+    private let sending: StallDetector
+    /// The length of those messages. The connection's window grows by as much: it would limit a distant client to one window in
+    /// each round trip.
+    var admittedBytes = 0 {
         didSet {
-            sending.isHolding = grantedBytes > 0
+            sending.isHolding = admittedBytes > 0
             resizeWindow()
         }
     }
+    /// How many bytes of admitted messages have arrived so far.
+    var arrivedBytes = 0
     private var link: LinkWindow
     private var connectionWindow: Int
     /// The window with which streams begin.
-    private(set) var streamWindow: Int
+    let streamWindow: Int
     private var deadlineTimer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
 
@@ -71,15 +68,11 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         peerIdentity = peer.identity
         countsPings = !peer.isSecure || endpoint.http == nil
         let configuration = server.configuration
-        memory = configuration.responseMemory
         number = Server.newConnectionNumber(of: peer.address)
-        unread = UnreadResponses(of: memory, connection: number, on: loop.eventLoop)
+        unread = UnreadResponses(of: configuration.responseMemory, connection: number, on: loop.eventLoop)
         backlog = Backlog(of: configuration.requestMemory, connection: number)
         backlogLimit = configuration.maximumRequestBytes
-        sending = StallDetector(
-            configuration.requestMemory.granted, connection: number, seconds: IncomingMessage.stallSeconds,
-            isSending: true,
-            on: loop.eventLoop)
+        sending = StallDetector(configuration.requestMemory.evictor, connection: number, on: loop.eventLoop)
         streamWindow = Int(configuration.streamWindow)
         maximumMessageSize = configuration.maximumMessageSize
         pingPolicy = PingPolicy(
@@ -105,21 +98,19 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     override func opened() {
         if let channel = context?.channel {
             server.register(self, on: channel)
-            unread.onStall(of: channel, pausedBytes: { [self] in sessionIfOpen?.pausedBytes ?? 0 }, rejectUnread)
+            unread.start(on: channel, countSecond: countUnreadSecond, evict: evictResponses)
         }
-        sending.onSecond = { [self] in
-            let memory = server.configuration.requestMemory
-            for case let stream as ServerStream in sessionIfOpen?.streams ?? [] { stream.incoming.park(in: memory) }
-        }
-        sending.start { [self] in
-            for case let stream as ServerStream in sessionIfOpen?.streams ?? [] {
-                stream.forfeitGrant()
-                // It may be what holds up the others, and the backlog may have room again.
-                stream.openWindow()
-            }
-            setDirty()
-        }
+        sending.start(
+            MemoryHolder(
+                movedBytes: { [self] in arrivedBytes },
+                countSecond: { [self] isStalled in isStalled ? admittedBytes : 0 },
+                evict: { [self] _, isStalled in
+                    if isStalled { for stream in streams { stream.evictRequest() } }
+                    return isStalled
+                }))
     }
+
+    private var streams: [ServerStream] { sessionIfOpen?.streams.compactMap { $0 as? ServerStream } ?? [] }
 
     override func closed() {
         deadlineTimer?.cancel()
@@ -165,7 +156,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         guard server.configuration.limitsClientResets, let stream = stream as? ServerStream,
             lastRead - stream.started < Self.hastyReset
         else { return }
-        if !resets.take(at: now) {
+        if exceedsResets(1) {
             reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_resets", "client reset streams too often")
         }
     }
@@ -174,16 +165,20 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     override func sentReset(code: UInt32) {
         let isOversized = code == NGHTTP2_ENHANCE_YOUR_CALM.rawValue
         let share = isOversized ? max(1, server.configuration.resetBurst / Self.oversizedHeads) : 1
-        if !resets.take(share, at: now) {
+        if exceedsResets(share) {
             reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_errors", "client sent too many invalid requests")
         }
     }
 
     /// A frame of 15 bytes changes the window of every open stream, so a client with many streams could keep the event loop busy.
     override func receivedSettings(_ session: HTTP2Session) {
-        guard !resets.take(session.streams.count / Self.streamsPerReset, at: now) else { return }
+        guard exceedsResets(session.streams.count / Self.streamsPerReset) else { return }
         reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_settings", "client changed its settings too often")
         session.stopReading(code: NGHTTP2_ENHANCE_YOUR_CALM.rawValue)
+    }
+
+    private func exceedsResets(_ count: Int) -> Bool {
+        !resets.take(count, at: now) && (isRejected || server.configuration.policy.applies(.brokenStreams))
     }
 
     private func reject(_ code: UInt32, _ debug: StaticString, _ reason: String) {
@@ -201,56 +196,69 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     private func resizeWindow() {
         let usual = max(1, Int(server.configuration.connectionWindow))
-        let size = min(link.size, usual * min(1 + grantedBytes / usual, Self.maximumWindowFactor))
+        let size = min(link.size, usual * min(1 + admittedBytes / usual, Self.maximumWindowFactor))
         if size != exchange(&connectionWindow, with: size) { sessionIfOpen?.setConnectionWindow(size) }
     }
 
     /// Adds `count` bytes to the connection's backlog, or takes them off. Returns false if there is no room for them.
     @discardableResult
-    func keep(_ count: Int, isWhole: Bool = false) -> Bool {
-        backlog.change(by: count, isWhole: isWhole) && (count <= 0 || backlog.count <= backlogLimit)
-    }
-
-    /// While requests have to wait, streams begin with a window that only small messages fit in, so that thousands can
-    /// wait at little cost. Otherwise it is wide, which saves distant clients a round trip.
-    func setCrowded(_ isCrowded: Bool) {
-        let wide = Int(server.configuration.streamWindow)
-        let window = isCrowded ? min(wide, RequestMemory.smallMessage + MessageReader.prefixLength) : wide
-        guard window != streamWindow, let session = sessionIfOpen else { return }
-        streamWindow = window
-        session.submitInitialWindow(window)
-        if isCrowded { for case let stream as ServerStream in session.streams { stream.openWindow() } }
+    func keep(_ count: Int, isSmall: Bool = false) -> Bool {
+        backlog.change(by: count, isSmall: isSmall) && (count <= 0 || backlog.count <= backlogLimit)
     }
 
     /// Whether the connection is being closed because of what its client did. Nothing more is queued for it then.
     var takesNothing: Bool { isRejected }
 
-    /// Whether the response memory is exhausted and this connection's unread responses exceed its allowance.
-    var isOverdrawn: Bool {
-        memory.isUsedUp && (sessionIfOpen?.pendingBytes ?? 0) > ResponseMemory.connectionAllowance
-    }
-
     override func flushed(_ session: HTTP2Session) {
-        unread.stall.note(moved: session.sentBytes - sentBytes)
-        sentBytes = session.sentBytes
-        if session.pendingBytes == 0 { maximumResponse = 0 }
+        unread.takenBytes = session.sentBytes
         unread.note(session.pendingBytes, shared: session.sharedBytes)
     }
 
-    /// Counts a response of `length` bytes that was queued, and closes the connection of a client that makes calls but
-    /// does not read the responses.
+    /// Counts a response of `length` bytes that was queued, and closes the connection if it exceeds its own limit.
     func checkQueued(_ length: Int = 0) {
         guard let session = sessionIfOpen, session.pendingBytes > ResponseMemory.connectionAllowance else { return }
         let (pending, shared) = (session.pendingBytes, session.sharedBytes)
+        unread.noteResponse(length)
         // Smaller changes are noted when the turn ends.
-        if pending - shared - unread.count > ResponseMemory.connectionAllowance { unread.note(pending, shared: shared) }
-        // One huge response is not the client's fault; many that wait together are.
-        maximumResponse = max(maximumResponse, length)
-        let limit = memory.isOverrun ? ResponseMemory.connectionAllowance : server.configuration.connectionPendingLimit
-        guard pending - maximumResponse > limit else { return }
-        // What many streams share takes its memory once.
-        let held = shared == 0 ? pending : memory.budget.held(by: number)
-        if held - memory.budget.paused(of: number) - maximumResponse > limit { rejectUnread() }
+        if pending - unread.total > ResponseMemory.connectionAllowance { unread.note(pending, shared: shared) }
+        if pending - shared - unread.longest > server.configuration.connectionPendingLimit { rejectUnread() }
+    }
+
+    /// The streams with unread bytes that the client holds back, and not only because others have their turn.
+    private func pausedStreams(_ isConnectionStalled: Bool) -> [ServerStream] {
+        streams.filter { $0.outbound.pendingBytes > 0 && (isConnectionStalled || $0.session?.maySend(on: $0) == false) }
+    }
+
+    private func stalledStreams(_ isConnectionStalled: Bool) -> [ServerStream] {
+        pausedStreams(isConnectionStalled).filter { $0.reading.isStalled(total: $0.outbound.takenBytes) }
+    }
+
+    private func countUnreadSecond(_ isConnectionStalled: Bool) -> Int {
+        for stream in streams {
+            let total = stream.outbound.takenBytes
+            if stream.outbound.pendingBytes == 0 {
+                stream.reading = HolderProgress(total: total)
+            } else {
+                stream.reading.countSecond(total: total)
+            }
+        }
+        return stalledStreams(isConnectionStalled).reduce(0) { $0 + $1.outbound.pendingBytes }
+    }
+
+    /// Ends only the calls that are not read, since an API server or a proxy has many others on the same connection. It is closed if
+    /// that cannot free the memory: when its socket takes not even the resets, or when it overflows without a paused call.
+    private func evictResponses(by rule: LoadRule, _ isConnectionStalled: Bool) -> Bool {
+        let isOverflow = rule == .responseOverflow
+        let losers = isOverflow ? pausedStreams(isConnectionStalled) : stalledStreams(isConnectionStalled)
+        let isBlocked = context?.channel.isWritable == false
+        if isOverflow ? isBlocked || losers.allSatisfy(\.hasEnded) : isBlocked && isConnectionStalled {
+            rejectUnread()
+            return true
+        }
+        guard !losers.isEmpty else { return false }
+        for stream in losers { stream.evict("grpc: the response was not read while others waited for its memory") }
+        server.observer.connectionRejected?(peer, "client left too many bytes unread, and loses \(losers.count) calls")
+        return true
     }
 
     private func rejectUnread() {

@@ -9,10 +9,10 @@ import Synchronization
 /// Reads whose responses may be large. The responses are made on the readers' threads, chunk by chunk as clients take
 /// them. A read holds a view of the store only for a limited time, and without its memory only if it could not begin again.
 final class LargeReads: Sendable {
-    /// The memory for responses that clients have not read yet, over all connections.
-    static let memoryLimit = 512 << 20
     /// The size of a chunk of a response. A response that is not larger is sent as a whole.
     static let chunkBytes = 512 << 10
+    /// What a read of several chunks claims at first: a chunk is made while its connection still has the one before.
+    static let streamingBytes = 2 * chunkBytes
     /// How long a read may keep one view: while its client reads no chunk, and in all.
     static let timeouts = ResponseTimeout.Limits(chunk: .seconds(60), whole: .minutes(10))
 
@@ -35,8 +35,9 @@ final class LargeReads: Sendable {
         self.readers = readers
         self.diskReaders = diskReaders
         self.memory = memory
-        reservations = SharedBudget(limit: memory.limit / 2)
-        copies = CopyMemory(limit: memory.limit)
+        // Together with the memory's limit these leave an eighth of the part to responses that cannot wait.
+        reservations = SharedBudget(limit: memory.limit / 4, in: memory.account, rule: .responseMemory)
+        copies = CopyMemory(limit: memory.limit / 2, onChange: { memory.account.change(by: $0) })
         self.publisher = publisher
     }
 
@@ -103,7 +104,7 @@ final class LargeReads: Sendable {
 
     /// Calls `body` when `call` may build a response of `bytes`; see `BudgetedCall`.
     func admit(
-        _ call: some BudgetedCall, bytes: Int = chunkBytes, _ body: @escaping (SharedBudget.Claim) -> Void
+        _ call: some BudgetedCall, bytes: Int = streamingBytes, _ body: @escaping (SharedBudget.Claim) -> Void
     ) {
         call.wait(for: claimed(for: bytes), of: memory.budget, body)
     }

@@ -72,7 +72,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     func writable() { readNext() }
 
     private func admit(_ request: RangeRequest) {
-        service.large.admit(call, bytes: Self.bytesPerChunk) { [self] granted in
+        service.large.admit(call) { [self] granted in
             (claim, reservation) = (granted, nil)
             if release == nil { begin(request, publisher.latest()) } else { readNext() }
         }

@@ -171,7 +171,9 @@ final class RequestBatcher: @unchecked Sendable {
                 }
                 switch answer.reply {
                 case .success(let message): waiting.call.respond(message)
-                case .failure(let error): waiting.call.fail(Status(error))
+                case .failure(let error):
+                    if error == .answerTooLarge { needs.large.memory.account.policy.ledger.note(.responseOverflow) }
+                    waiting.call.fail(Status(error))
                 }
             }
             needs.stages.reply.observe(nanoseconds: Clock.nanoseconds - start, times: answers.count)

@@ -67,7 +67,7 @@ struct Services {
             maintenance.methods,
             WatchService(
                 watch: needs.watch, publisher: needs.publisher, authority: needs.batchers.authority,
-                audit: needs.audit
+                audit: needs.audit, memory: needs.large.memory
             ).methods,
             ClusterService(batchers: needs.batchers, member: needs.member).methods,
             AuthService(

@@ -117,7 +117,8 @@ final class UnaryRead: StreamHandler, @unchecked Sendable {
     }
 
     private func neededBytes(for answer: ReadAnswer) -> Int {
-        reads.claimed(for: answer.neededBytes(inChunksOf: LargeReads.chunkBytes))
+        let queued = answer.length > LargeReads.chunkBytes ? LargeReads.streamingBytes - LargeReads.chunkBytes : 0
+        return reads.claimed(for: answer.neededBytes(inChunksOf: LargeReads.chunkBytes) + queued)
     }
 
     /// Claims what `answer` takes, if there is room.
@@ -138,7 +139,7 @@ final class UnaryRead: StreamHandler, @unchecked Sendable {
     private func awaitMemory(for answer: ReadAnswer) {
         let bytes = neededBytes(for: answer)
         call.eventLoop.execute { [self] in
-            if bytes <= RequestMemory.smallMessage, !call.isOverdrawn {
+            if bytes <= RequestMemory.smallMessage {
                 return proceed(with: reads.memory.budget.adopt(bytes, for: call.connectionNumber))
             }
             if waitsWithView { watchView() }

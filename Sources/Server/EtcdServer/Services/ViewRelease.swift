@@ -19,8 +19,11 @@ final class ViewRelease: @unchecked Sendable {
     private var resume: (@Sendable () -> Void)?
 
     init(_ view: StoreView, _ reads: LargeReads) {
-        (self.reads, held) = (reads, HeldView(view, copies: reads.copies, quota: reads.quota))
+        self.reads = reads
+        held = HeldView(view, copies: reads.copies, quota: policy.rules.has(.keptView) ? reads.quota : 0)
     }
+
+    private var policy: LoadPolicy { reads.memory.account.policy }
 
     var hasEnded: Bool { held == nil }
 
@@ -44,6 +47,7 @@ final class ViewRelease: @unchecked Sendable {
     ) -> HeldView.Step {
         let newest = reads.publisher.latest()
         let step = held?.nextStep(newest: newest, isWritable: isWritable, bytes: bytes, move: move) ?? .end
+        if step == .end, !hasEnded { policy.ledger.note(.keptView) }
         self.resume = step == .wait ? resume : nil
         return step
     }
@@ -56,7 +60,9 @@ final class ViewRelease: @unchecked Sendable {
             watched?.began.chunk = now
             if isTooLong || !hasMoved {
                 watched?.began.whole = now
-                if held?.timeOut() == true, let ended = watched.take() { return ended.tooSlow() }
+                if held?.timeOut() == true, policy.applies(.keptView), let ended = watched.take() {
+                    return ended.tooSlow()
+                }
             }
         }
         resume.take()?()

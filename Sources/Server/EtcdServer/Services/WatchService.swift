@@ -10,8 +10,6 @@ import Synchronization
 
 /// `etcdserverpb.Watch`.
 final class WatchService: Sendable {
-    /// ``WatchOptions/sharedByteLimit``. Half of it is a burst of 300 values of 100 KB, or some seconds of a long link.
-    static let unwrittenLimit = 64 << 20
     /// ``WatchOptions/backlogResponses``, as in etcd.
     static let backlogResponses = 128
 
@@ -20,8 +18,14 @@ final class WatchService: Sendable {
     private let authority: Authority
     private let audit: AuditTrail?
     private let lastStream = Atomic<UInt64>(0)
+    /// What the short queues of all streams may hold together. It is a small part of the memory for responses, so that events
+    /// alone do not make reads wait.
+    private let unwrittenLimit: Int
 
-    init(watch: WatchThread, publisher: StorePublisher, authority: Authority, audit: AuditTrail?) {
+    init(
+        watch: WatchThread, publisher: StorePublisher, authority: Authority, audit: AuditTrail?, memory: ResponseMemory
+    ) {
+        unwrittenLimit = memory.limit / 4
         self.audit = audit
         self.authority = authority
         self.watch = watch
@@ -33,7 +37,8 @@ final class WatchService: Sendable {
             EtcdMethod.watch.path: .stream { [self] call in
                 let id = WatchStreamID(lastStream.wrappingAdd(1, ordering: .relaxed).newValue)
                 return WatchStreamHandler(
-                    id: id, call: call, watch: watch, publisher: publisher, authority: authority, audit: audit)
+                    id: id, call: call, watch: watch, publisher: publisher, authority: authority, audit: audit,
+                    unwrittenLimit: unwrittenLimit)
             }
         ]
     }
@@ -49,6 +54,7 @@ final class WatchStreamHandler: StreamHandler, @unchecked Sendable {
     private let publisher: StorePublisher
     private let authority: Authority
     private let audit: AuditTrail?
+    private let unwrittenLimit: Int
     private var isOver = false
     /// Requests that are on their way to the watchers' thread. At the limit no more are read, so a client that sends
     /// them faster than that thread works must wait.
@@ -63,8 +69,9 @@ final class WatchStreamHandler: StreamHandler, @unchecked Sendable {
 
     init(
         id: WatchStreamID, call: StreamCall, watch: WatchThread, publisher: StorePublisher, authority: Authority,
-        audit: AuditTrail?
+        audit: AuditTrail?, unwrittenLimit: Int
     ) {
+        self.unwrittenLimit = unwrittenLimit
         self.id = id
         self.audit = audit
         self.authority = authority
@@ -191,7 +198,7 @@ final class WatchStreamHandler: StreamHandler, @unchecked Sendable {
 
     /// A short queue counts as written. All those together must be bounded too.
     private func takeWritten() -> Int? {
-        let share = WatchService.unwrittenLimit / max(1, watch.openStreams.load(ordering: .relaxed))
+        let share = unwrittenLimit / max(1, watch.openStreams.load(ordering: .relaxed))
         guard unreported > 0, call.isWritable(upTo: share) else { return nil }
         defer { unreported = 0 }
         return unreported

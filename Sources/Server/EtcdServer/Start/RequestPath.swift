@@ -29,11 +29,12 @@ struct RequestPath {
         ownsProcess: Bool, logger: Logger
     ) {
         let metrics = prepared.observation.metrics
-        let memory = ResponseMemory(limit: LargeReads.memoryLimit, processMemory: MemoryLimit.ofProcess)
+        var settings = Server.Configuration(configuration, ledger: metrics.load)
+        settings.user = { authority.number(ofUserOf: $0) }
+        opened.core.replyBytesLimit = configuration.memoryBudget[.responses]
         let large = LargeReads(
-            readers: pools.readers, diskReaders: pools.diskReaders, memory: memory,
+            readers: pools.readers, diskReaders: pools.diskReaders, memory: settings.responseMemory,
             publisher: opened.core.applier.store.publisher, quota: Int(configuration.quotaBackendBytes))
-        let settings = Server.Configuration(configuration, memory: memory, authority: authority)
         batchers = RequestBatchers(
             Array(group.makeIterator()), authority: authority,
             needs: RequestBatchers.Needs(

@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdMetrics
@@ -13,20 +14,10 @@ extension Server.Configuration {
     /// How often a client may ping when the flag says zero, which leaves it to grpc-go.
     private static let standardPingInterval = TimeAmount.minutes(5)
 
-    /// The settings of a member's client port, whose calls wait their turn for `memory`.
-    init(_ configuration: MemberConfiguration, memory: ResponseMemory, authority: Authority) {
-        self.init(configuration)
-        requestMemory = RequestMemory(processMemory: MemoryLimit.ofProcess)
-        responseMemory = memory
-        // Above what the budget grants one connection, so that only responses that did not ask can reach it.
-        connectionPendingLimit = memory.limit
-        pendingLimit = WatchService.unwrittenLimit
-        user = { authority.number(ofUserOf: $0) }
-    }
-
-    /// The limits and intervals from a member's flags.
-    init(_ configuration: MemberConfiguration) {
+    /// The limits and intervals from a member's flags. What they do under load is noted in `ledger`.
+    init(_ configuration: MemberConfiguration, ledger: LoadLedger = LoadLedger()) {
         self.init()
+        limit(by: configuration.memoryBudget, LoadPolicy(rules: configuration.loadRules, ledger: ledger))
         maximumConnections = DescriptorBudget.ofProcess.clients
         connections = .ofProcess
         overloadRefusal = Status(.tooManyRequests)

@@ -55,7 +55,7 @@ final class StoreV2Watch: HTTPStreamHandler, @unchecked Sendable {
             call.begin(status: 200, headers: position.headers(storeIndex: storeIndex, clusterID: status.clusterID))
         case .changed(let change):
             // etcd ends a long wait the same way: the client watches again from its last index.
-            if memory.isOverrun { return finish() }
+            if memory.refusesUnasked() { return finish() }
             call.write(change.line(now: Clock.unixNanoseconds))
             if !request.stream || call.pendingBytes > Self.unreadLimit { finish() }
         case .ended: finish()

@@ -61,7 +61,7 @@ final class MemberThreads {
             unixMilliseconds: Clock.unixMilliseconds)
         var options = WatchOptions(clusterID: opened.clusterID, memberID: opened.memberID)
         options.fragmentBytes = fragmentBytes
-        options.sharedByteLimit = WatchService.unwrittenLimit
+        options.sharedByteLimit = configuration.memoryBudget[.events]
         options.backlogResponses = WatchService.backlogResponses
         options.quota = opened.core.applier.backend.dropLimits.quota
         others = [

@@ -18,44 +18,30 @@ extension ServerStream {
         }
         (incoming.phase, incoming.claim) = (.waiting, claim)
         if claim.isGranted { beginGranted() }
-        connection.setCrowded(!claim.isGranted)
     }
 
     private func beginGranted() {
         incoming.phase = .open
-        connection.grantedBytes += incoming.length
+        connection.admittedBytes += incoming.length
     }
 
-    private var isReceivingGranted: Bool { incoming.phase == .open && incoming.claim != nil }
-
     func completeMessage() {
-        if isReceivingGranted { connection.grantedBytes -= incoming.length }
+        if incoming.phase == .open { connection.admittedBytes -= incoming.length }
         incoming.complete()
     }
 
-    /// The client does not send what it was granted, and others wait. What it does send is backlog from now on.
-    func forfeitGrant() {
-        guard isReceivingGranted else { return }
-        connection.grantedBytes -= incoming.length
-        incoming.claim = nil
-        guard let refusal = noteHeld() else { return }
-        // A streamed body's handler learns of it when it next keeps more.
-        if kind != .http { refuseCall(refusal) }
+    /// The client does not send what was admitted, and others wait. It may be a proxy that has those bytes behind a request which
+    /// waits, so at first the call loses only its grant, and what it then sends is backlog. It ends if it stalls again.
+    func evictRequest() {
+        guard incoming.phase == .open, incoming.claim.take() == nil || noteHeld() != nil else { return }
+        evict("grpc: the request was not sent while others waited for its memory")
     }
 
     /// Lets the client send all of an admitted message, and a window beyond what has been read.
     func openWindow() {
-        let isWaiting = incoming.phase == .waiting
-        if isWaiting, configuration.requestMemory.holdsBack { return }
-        // Streams of small messages, such as renewals, keep their wide window on a crowded connection.
-        let mayBeNarrow = isWaiting || kind == .unary || kind == .http && incoming.phase != .open
-        let window = mayBeNarrow ? connection.streamWindow : Int(configuration.streamWindow)
-        // One that waits may send a quarter more than it has. So a distant client needs few round trips, and the last windows of
-        // all fit the backlog.
-        let earned = isWaiting ? (reader.bufferedBytes + bodyBytes) / 4 : 0
-        let rest = incoming.phase == .open && kind != .http ? incoming.length - reader.bufferedBytes : earned
-        session?.openWindow(
-            of: self, ahead: window - connection.streamWindow + rest - held.count - heldBytes, window: window)
+        guard incoming.phase != .waiting else { return }
+        let rest = incoming.phase == .open && kind != .http ? incoming.length - reader.bufferedBytes : 0
+        session?.openWindow(of: self, ahead: rest - held.count - heldBytes, window: connection.streamWindow)
     }
 
     /// Updates how many bytes the connection counts for this request. Returns the refusal if that is too much.
@@ -117,7 +103,7 @@ extension ServerStream {
     /// Counts a whole request, of which no grant covers `count` bytes.
     func keepRequest(_ count: Int) throws {
         requestBytes = RequestMemory.callOverhead + count
-        if connection.keep(requestBytes, isWhole: true) { return }
+        if connection.keep(requestBytes, isSmall: count <= RequestMemory.smallMessage) { return }
         releaseRequest()
         throw configuration.overloadRefusal
     }

@@ -125,9 +125,7 @@ extension ServerStream {
             bytes = try decompress(bytes)
             if kind == .unary, !hasDispatched, incoming.claim == nil, bytes.count > RequestMemory.smallMessage {
                 incoming.claim = configuration.requestMemory.granted.take(bytes.count, for: connection.number)
-                if incoming.claim == nil, configuration.requestMemory.holdsBack {
-                    return try waitToInflate(message, length: bytes.count)
-                }
+                if incoming.claim == nil { return try waitToInflate(message, length: bytes.count) }
             }
         }
         traffic.messagesReceived += 1

@@ -139,6 +139,15 @@ extension ServerStream {
         onCancel = nil
     }
 
+    /// Ends the call, and drops what it has queued or received, because others need that memory. A client that has part of a
+    /// response learns only the code: INTERNAL, at which etcd's clients resume a watch and do not repeat a write.
+    func evict(_ text: String) {
+        guard !hasEnded else { return }
+        guard isFinished || kind == .http else { return fail(Status(.internal, text), reason: .unread) }
+        session?.abandon(self, code: NGHTTP2_INTERNAL_ERROR.rawValue)
+        connection.setDirty()
+    }
+
     /// Whether the client may have a part of a message and not its end. Trailers must not follow that: Go's client
     /// reports "unexpected EOF" in place of their status.
     private var isWithinMessage: Bool {
@@ -178,7 +187,7 @@ extension ServerStream {
     private func queue(_ parts: [[UInt8]]) {
         let before = outbound.pendingBytes
         if parts.count > 1, let last = parts.last, last.count > RequestMemory.smallMessage {
-            let body = configuration.responseMemory.bodies.use(last, for: connection.number)
+            let body = configuration.responseMemory.bodies.use(last)
             outbound.append(parts: Array(parts.dropLast()), body: body)
             session?.sharedBytes += last.count
         } else {

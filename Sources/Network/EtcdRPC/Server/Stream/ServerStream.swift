@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdWireFormat
 import NIOCore
 
@@ -33,8 +34,8 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     /// How many bytes of the connection's backlog are for the request of a call that awaits its response.
     var requestBytes = 0
     var awaited: SharedBudget.Claim?
-    /// See ``UnaryCall/holdUntilSent(_:)``.
-    private var heldUntilSent: SharedBudget.Claim?
+    /// Whether the client reads what this stream has queued.
+    var reading = HolderProgress()
     /// How many bytes of the connection's backlog are for what is still arriving.
     var reservedBytes = 0
     /// How many of them are for a large head, which counts until the stream is closed.
@@ -89,7 +90,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     override func received(_ bytes: UnsafeRawBufferPointer) {
         // Some clients send everything before they read the response, so the window must open for the rest too.
         guard !isFinished else { return openWindow() }
-        if incoming.phase == .open { connection.sending.note(moved: bytes.count) }
+        if incoming.phase == .open { connection.arrivedBytes += bytes.count }
         switch kind {
         case .http: receivedBody(bytes)
         case .undecided: return
@@ -129,12 +130,10 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         }
     }
 
-    func hold(_ claim: SharedBudget.Claim) { if session != nil { heldUntilSent = claim } }
-
     override func closed(code: UInt32) {
         if reservedBytes > 0 { connection.keep(-reservedBytes) }
         reservedBytes = 0
-        (awaited, heldUntilSent) = (nil, nil)
+        awaited = nil
         if kind == .http { dropBody() }
         guard !isFinished else { return }
         isFinished = true
