@@ -64,7 +64,7 @@ import Testing
     }
 
     @Test func headsOverHTTP1ThatNeverEndAreBounded() throws {
-        let memory = RequestMemory(limit: 2_700)
+        let memory = RequestMemory(limit: 1_350)
         let clients = try (0..<4).map { _ in
             try RawClient(
                 { $0.requestMemory = memory }, http: { $0.respond(HTTPResponse(status: 200, text: "")) })

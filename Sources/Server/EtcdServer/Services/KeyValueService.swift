@@ -58,7 +58,7 @@ final class KeyValueService: Sendable {
             EtcdMethod.txn.path: .unary { [self] call, message in call.answering { try txn(call, message) } },
             EtcdMethod.compact.path: .unary { [self] call, message in call.answering { try compact(call, message) } },
             EtcdMethod.rangeStream.path: .stream { [self] call in
-                RangeStreamHandler(call: call, service: self, publisher: publisher)
+                RangeStreamHandler(call: call, service: self)
             },
         ]
     }

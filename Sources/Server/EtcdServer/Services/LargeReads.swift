@@ -11,8 +11,6 @@ import Synchronization
 final class LargeReads: Sendable {
     /// The size of a chunk of a response. A response that is not larger is sent as a whole.
     static let chunkBytes = 512 << 10
-    /// What a read of several chunks claims at first: a chunk is made while its connection still has the one before.
-    static let streamingBytes = 2 * chunkBytes
     /// How long a read may keep one view: while its client reads no chunk, and in all.
     static let timeouts = ResponseTimeout.Limits(chunk: .seconds(60), whole: .minutes(10))
 
@@ -60,7 +58,11 @@ final class LargeReads: Sendable {
         observing observe: @escaping @Sendable (Outcome) -> Void,
         _ make: @escaping @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
     ) {
-        UnaryRead(call, self, diskReads, confirm, observe, make).begin()
+        let start = Clock.nanoseconds
+        let read = ChunkedRead<UnaryRead>(
+            call, self, diskReads, observing: { observe(Outcome(start: start, answer: $0.map(\.answer))) }
+        ) { view throws(EtcdError) in UnaryRead(answer: try make(view), confirm: confirm) }
+        call.onCancel(read.cancelled)
     }
 
     /// How many bytes the applier may read into responses without asking.
@@ -80,19 +82,10 @@ final class LargeReads: Sendable {
     /// Sends the response to a write. It cannot be made again, so it waits for its memory with its view.
     func send(_ answer: ReadAnswer, to call: UnaryCall, reservation: SharedBudget.Claim?) {
         guard !call.isCancelled else { return }
-        UnaryRead(call, self, .few, {}, { _ in }, { _ in answer }).beginAfterWrite(reservation)
-    }
-
-    /// Runs `copy` for the bytes of a chunk on a reader's thread, and `then` with its error on `eventLoop`.
-    func copyChunk(
-        by copy: @escaping @Sendable (Int) throws(EtcdError) -> Void, on eventLoop: any EventLoop,
-        then: @escaping @Sendable (EtcdError?) -> Void
-    ) {
-        threads(for: publisher.latest().isCold ? .many : .few).submit { _ in
-            var failure: EtcdError?
-            do throws(EtcdError) { try copy(Self.chunkBytes) } catch { failure = error }
-            eventLoop.execute { [failure] in then(failure) }
+        let read = ChunkedRead<UnaryRead>(call, self, .few, memory: .reserved(reservation)) { _ in
+            UnaryRead(answer: answer)
         }
+        call.onCancel(read.cancelled)
     }
 
     /// The result of preparing a read, reported when the length of its response is known.
@@ -104,7 +97,7 @@ final class LargeReads: Sendable {
 
     /// Calls `body` when `call` may build a response of `bytes`; see `BudgetedCall`.
     func admit(
-        _ call: some BudgetedCall, bytes: Int = streamingBytes, _ body: @escaping (SharedBudget.Claim) -> Void
+        _ call: some BudgetedCall, bytes: Int = chunkBytes, _ body: @escaping (SharedBudget.Claim) -> Void
     ) {
         call.wait(for: claimed(for: bytes), of: memory.budget, body)
     }

@@ -1,57 +1,44 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
-import EtcdInvariants
 import EtcdMVCC
 import EtcdRPC
 import EtcdWireFormat
-import NIOCore
-import NIOPosix
 
 /// `KV.RangeStream`: a range in chunks, of which only a few are in memory at a time.
 ///
 /// Merged, the chunks are the response of `Range`. Header, `more` and `count` are in the last one. Only an empty range
 /// has a chunk without pairs, because the API server of Kubernetes continues from each chunk's last key.
 final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
-    /// The approximate size of a chunk.
-    private static let bytesPerChunk = 512 << 10
+    private enum State {
+        case awaitingRequest
+        /// A linearizable range waits for the leader.
+        case confirming
+        case reading(ChunkedRead<StreamedRange>)
+        case over
+    }
 
     private let call: StreamCall
     private let service: KeyValueService
-    private let publisher: StorePublisher
-    private var hasRequest = false
-    private var claim: SharedBudget.Claim?
-    /// Covers what the range holds until it has its claim.
-    private var reservation: SharedBudget.Claim?
-    private var release: ViewRelease?
-    /// Until the first step has made the `range`.
-    private var source: (request: RangeRequest, view: StoreView)?
-    private var revision: Int64 = 0
-    private var range: ChunkedRange?
-    /// Nil while permissions are not checked.
-    private var checked: (permit: Authority.ReadPermit, request: RangeRequest)?
-    private var diskReads = DiskReads.zero
-    private var isReading = false
-    private var isOver = false
+    private var state = State.awaitingRequest
 
-    init(call: StreamCall, service: KeyValueService, publisher: StorePublisher) {
+    init(call: StreamCall, service: KeyValueService) {
         self.call = call
         self.service = service
-        self.publisher = publisher
     }
 
     func received(_ message: [UInt8]) {
-        guard !hasRequest, !isOver else { return }
-        hasRequest = true
+        guard case .awaitingRequest = state else { return }
+        state = .confirming
         do {
             let request = try message.withUnsafeBytes { try RangeRequest(decoding: $0) }
             try RequestCheck.check(request)
             call.span?.begin(.range(request))
-            if request.serializable { admit(request) } else { read(request) }
+            if request.serializable { begin(request) } else { read(request) }
         } catch let error as EtcdError {
-            finish(Status(error))
+            call.finish(Status(error))
         } catch {
-            finish(Status(.internal, "grpc: failed to unmarshal the received message: \(error)"))
+            call.finish(Status(.internal, "grpc: failed to unmarshal the received message: \(error)"))
         }
     }
 
@@ -59,133 +46,84 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         service.batchers.readLinearizably(for: call) { [self] view in
             call.span?.noteReadIndex()
             switch view {
-            case .success: admit(request)
-            case .failure(let error): finish(Status(error))
+            case .success: begin(request)
+            case .failure(let error): call.finish(Status(error))
             }
         }
     }
 
     func halfClosed() {}
 
-    func cancelled(_ reason: CancelReason) { end() }
-
-    func writable() { readNext() }
-
-    private func admit(_ request: RangeRequest) {
-        service.large.admit(call) { [self] granted in
-            (claim, reservation) = (granted, nil)
-            if release == nil { begin(request, publisher.latest()) } else { readNext() }
-        }
-        // A compaction may remove a named revision, so such a range waits with its view.
-        if claim == nil, request.revision > 0 { begin(request, publisher.latest()) }
+    func cancelled(_ reason: CancelReason) {
+        if case .reading(let read) = exchange(&state, with: .over) { read.cancelled(reason) }
     }
 
-    private func begin(_ request: RangeRequest, _ view: StoreView) {
-        guard !isOver else { return }
+    func writable() { if case .reading(let read) = state { read.writable() } }
+
+    private func begin(_ request: RangeRequest) {
+        guard case .confirming = state else { return }
+        let (authority, header) = (service.batchers.authority, service.header)
+        let permit: Authority.ReadPermit?
         do throws(EtcdError) {
-            checked = try service.batchers.authority.permitReading(call) { state, caller throws(EtcdError) in
+            permit = try authority.permitReading(call) { state, caller throws(EtcdError) in
                 try Authorisation.keys(state, caller).check(request)
-            }.map { ($0, request) }
+            }
         } catch {
-            return finish(Status(error))
+            return call.finish(Status(error))
         }
-        (source, revision) = ((request, view), view.currentRevision)
-        release = ViewRelease(view, service.large)
-        diskReads = DiskReads(request, on: view)
-        release?.watch(on: call.eventLoop, link: call.followLink()) { [weak self] in
-            self?.finish(LargeReads.tooSlow)
-        }
-        readNext()
-    }
-
-    private func readNext() {
-        guard !isReading, !isOver, let release else { return }
-        if let range, range.isPrepared {
-            let step = release.nextStep(
-                isWritable: claim != nil && call.isWritable, bytes: range.unwrittenBytes, move: range.move
-            ) { [weak self] in
-                self?.readNext()
-            }
-            if step == .copy { copy(range) }
-            if step == .end { finish(LargeReads.tooSlow) }
-            guard step == .makeChunk else { return }
-        } else if !call.isWritable {
-            return
-        }
-        isReading = true
-        let (known, source) = (range, source.take())
-        var header = service.header
-        header.revision = revision
-        service.large.threads(for: diskReads).submit { [self, header, diskReads, claim] _ in
-            let result = Result { () -> (ChunkedRange, DiskReads, ChunkedRange.Message?) in
-                guard let range = try known ?? source.map({ try ChunkedRange($0.request, on: $0.view) }) else {
-                    invariantFailure("a stream reads without a range")
+        let diskReads = DiskReads(request, on: service.large.publisher.latest())
+        state = .reading(
+            ChunkedRead(call, service.large, diskReads) { view throws(EtcdError) in
+                var header = header
+                header.revision = view.currentRevision
+                return StreamedRange(
+                    range: try ChunkedRange(request, on: view), header: header, namesRevision: request.revision > 0
+                ) { () throws(EtcdError) in
+                    try authority.confirm(permit) { walk throws(EtcdError) in try walk.check(request) }
                 }
-                var diskReads = diskReads
-                guard let claim else {
-                    _ = try range.prepare(&diskReads, newest: publisher.latest())
-                    return (range, diskReads, nil)
-                }
-                let message = try range.nextMessage(
-                    header, until: Self.bytesPerChunk, &diskReads, newest: publisher.latest())
-                claim.resize(to: max(Self.bytesPerChunk, range.longestPair) + range.mostHeldBytes)
-                return (range, diskReads, message)
-            }
-            call.eventLoop.execute { [self] in take(result) }
-        }
+            })
+    }
+}
+
+/// The messages of a `RangeStream`.
+private struct StreamedRange: ChunkedSource {
+    let range: ChunkedRange
+    let header: ResponseHeader
+    let namesRevision: Bool
+    /// Runs before each message, and throws if the caller may no longer have it.
+    let confirm: @Sendable () throws(EtcdError) -> Void
+
+    var view: StoreView? { range.view }
+    var heldBytes: Int { range.heldBytes }
+    var bytesToKeepRevision: Int? { namesRevision ? range.mostHeldBytes : nil }
+    var unwrittenBytes: Int { range.unwrittenBytes }
+
+    var neededBytes: Int {
+        min(max(LargeReads.chunkBytes, range.longestPair), range.isPrepared ? range.length : .max) + range.mostHeldBytes
     }
 
-    private func copy(_ range: ChunkedRange) {
-        isReading = true
-        let copy: @Sendable (Int) throws(EtcdError) -> Void = { bytes throws(EtcdError) in _ = try range.copy(bytes) }
-        service.large.copyChunk(by: copy, on: call.eventLoop) { [self] error in
-            isReading = false
-            if let error { finish(Status(error)) } else { readNext() }
-        }
+    func prepare(_ diskReads: inout DiskReads, newest: StoreView) throws(EtcdError) -> Bool {
+        try range.prepare(&diskReads, newest: newest)
     }
 
-    private func take(_ result: Result<(ChunkedRange, DiskReads, ChunkedRange.Message?), any Error>) {
-        isReading = false
-        guard !isOver else { return }
-        do {
-            let message: ChunkedRange.Message?
-            (range, diskReads, message) = try result.get()
-            if let (permit, request) = checked {
-                try service.batchers.authority.confirm(permit) { walk throws(EtcdError) in try walk.check(request) }
-            }
-            guard claim != nil || reserve() else { return dropView() }
-            guard let message else { return readNext() }
-            release?.noteChunk()
-            call.send(parts: message.parts)
-            if message.isLast { finish(.ok) } else { readNext() }
-        } catch let error as EtcdError {
-            finish(Status(error))
-        } catch {
-            finish(Status(.internal, "\(error)"))
-        }
+    func fill(_ chunk: inout Chunk, _ diskReads: inout DiskReads, newest: StoreView) throws(EtcdError) -> Bool {
+        guard let message = try range.nextMessage(header, until: LargeReads.chunkBytes, &diskReads, newest: newest)
+        else { return false }
+        chunk = message
+        return true
     }
 
-    private func reserve() -> Bool {
-        let bytes = range?.mostHeldBytes ?? 0
-        reservation?.resize(to: bytes)
-        if reservation == nil { reservation = service.large.reservations.take(bytes, for: call.connectionNumber) }
-        return reservation != nil
-    }
+    func move(to newer: StoreView) -> Bool { range.move(to: newer) }
 
-    private func dropView() {
-        release.take()?.end()
-        (range, source) = (nil, nil)
-    }
+    func copy(_ bytes: Int) throws(EtcdError) { _ = try range.copy(bytes) }
 
-    private func finish(_ status: Status) {
-        guard !isOver else { return }
-        end()
-        call.finish(status)
+    func send(_ chunk: Chunk, isFirst: Bool, to call: StreamCall, from read: any StreamHandler) throws(EtcdError) {
+        try confirm()
+        call.send(parts: chunk.parts)
+        if chunk.isLast { call.finish() }
     }
+}
 
-    private func end() {
-        isOver = true
-        dropView()
-        (claim, reservation) = (nil, nil)
-    }
+extension StreamCall: ChunkedCall {
+    func end(with failure: Status) { finish(failure) }
 }
