@@ -9,8 +9,6 @@ import Synchronization
 /// Reads whose responses may be large. The responses are made on the readers' threads, chunk by chunk as clients take
 /// them. A read holds a view of the store only for a limited time, and without its memory only if it could not begin again.
 final class LargeReads: Sendable {
-    /// The memory for responses that clients have not read yet, over all connections.
-    static let memoryLimit = 512 << 20
     /// The size of a chunk of a response. A response that is not larger is sent as a whole.
     static let chunkBytes = 512 << 10
     /// How long a read may keep one view: while its client reads no chunk, and in all.
@@ -35,8 +33,9 @@ final class LargeReads: Sendable {
         self.readers = readers
         self.diskReaders = diskReaders
         self.memory = memory
-        reservations = SharedBudget(limit: memory.limit / 2)
-        copies = CopyMemory(limit: memory.limit)
+        // Together with the memory's limit these leave an eighth of the part to responses that cannot wait.
+        reservations = SharedBudget(limit: memory.limit / 4, in: memory.account, rule: .responseMemory)
+        copies = CopyMemory(limit: memory.limit / 2, onChange: { memory.account.change(by: $0) })
         self.publisher = publisher
     }
 
@@ -59,7 +58,11 @@ final class LargeReads: Sendable {
         observing observe: @escaping @Sendable (Outcome) -> Void,
         _ make: @escaping @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
     ) {
-        UnaryRead(call, self, diskReads, confirm, observe, make).begin()
+        let start = Clock.nanoseconds
+        let read = ChunkedRead<UnaryRead>(
+            call, self, diskReads, observing: { observe(Outcome(start: start, answer: $0.map(\.answer))) }
+        ) { view throws(EtcdError) in UnaryRead(answer: try make(view), confirm: confirm) }
+        call.onCancel(read.cancelled)
     }
 
     /// How many bytes the applier may read into responses without asking.
@@ -79,19 +82,10 @@ final class LargeReads: Sendable {
     /// Sends the response to a write. It cannot be made again, so it waits for its memory with its view.
     func send(_ answer: ReadAnswer, to call: UnaryCall, reservation: SharedBudget.Claim?) {
         guard !call.isCancelled else { return }
-        UnaryRead(call, self, .few, {}, { _ in }, { _ in answer }).beginAfterWrite(reservation)
-    }
-
-    /// Runs `copy` for the bytes of a chunk on a reader's thread, and `then` with its error on `eventLoop`.
-    func copyChunk(
-        by copy: @escaping @Sendable (Int) throws(EtcdError) -> Void, on eventLoop: any EventLoop,
-        then: @escaping @Sendable (EtcdError?) -> Void
-    ) {
-        threads(for: publisher.latest().isCold ? .many : .few).submit { _ in
-            var failure: EtcdError?
-            do throws(EtcdError) { try copy(Self.chunkBytes) } catch { failure = error }
-            eventLoop.execute { [failure] in then(failure) }
+        let read = ChunkedRead<UnaryRead>(call, self, .few, memory: .reserved(reservation)) { _ in
+            UnaryRead(answer: answer)
         }
+        call.onCancel(read.cancelled)
     }
 
     /// The result of preparing a read, reported when the length of its response is known.
