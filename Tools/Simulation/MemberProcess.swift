@@ -187,13 +187,11 @@ final class MemberProcess {
             return id
         }
         let entry = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id, caller: caller(login)) }
-        let sender = MemberLoop.Sender(connection: UInt64(connection))
-        admit(kind, bytes: entry.count, connection: sender.connection, reply: reply) { [unowned self] reply in
+        admit(kind, bytes: entry.count, connection: UInt64(connection), reply: reply) { [unowned self] reply in
             prefetch(kind, request, reply: reply) { [unowned self] reply in
                 let ticket = nextTicket()
                 calls[ticket] = WaitingCall(id: id, reply: reply)
-                let proposal = MemberLoop.Proposal(
-                    id: id, kind: kind, entry: entry, cost: cost, ticket: ticket, sender: sender)
+                let proposal = MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket)
                 send(.loop(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0))))
             }
         }

@@ -2,17 +2,6 @@ import EtcdAPI
 import EtcdApplier
 
 extension MemberLoop {
-    /// Whose turn a request takes when it has to wait. Users take turns, and so do the connections of each.
-    package struct Sender: Sendable {
-        package var user: UInt64
-        package var connection: UInt64
-
-        package init(user: UInt64 = 0, connection: UInt64 = 0) {
-            self.user = user
-            self.connection = connection
-        }
-    }
-
     /// A request for the log.
     package struct Proposal: Sendable {
         package var id: UInt64
@@ -23,12 +12,8 @@ extension MemberLoop {
         package var cost: Int
         /// The ticket by which the owner finds the waiting call.
         package var ticket: UInt32
-        package var sender: Sender
 
-        package init(
-            id: UInt64, kind: RaftRequestView.Kind, entry: [UInt8], cost: Int, ticket: UInt32, sender: Sender = Sender()
-        ) {
-            self.sender = sender
+        package init(id: UInt64, kind: RaftRequestView.Kind, entry: [UInt8], cost: Int, ticket: UInt32) {
             self.id = id
             self.kind = kind
             self.entry = entry

@@ -66,15 +66,13 @@ final class RequestBatcher: @unchecked Sendable {
 
     /// Sends `entry`, the request of `call`, to the log under `id`.
     func propose(
-        _ kind: RaftRequestView.Kind, id: UInt64, entry: [UInt8], cost: Int, _ call: UnaryCall, user: UInt64,
+        _ kind: RaftRequestView.Kind, id: UInt64, entry: [UInt8], cost: Int, _ call: UnaryCall,
         response: SharedBudget.Claim?, then: Reply?
     ) {
         if proposals.isEmpty { proposalsArrival = Clock.nanoseconds }
         let ticket = calls.add(WaitingCall(call: call, id: id, span: call.span, then: then, response: response))
         call.onCancel(noteCancellation)
-        let sender = MemberLoop.Sender(user: user, connection: call.connectionNumber)
-        proposals.append(
-            MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket, sender: sender))
+        proposals.append(MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket))
     }
 
     private func reportCancelledSoon() {
@@ -310,16 +308,15 @@ final class RequestBatchers: Sendable {
         let id = status.nextRequestID()
         let entry = LogEntry.encode(kind, request, id: id, caller: caller)
         if entry.count > limit { throw .requestTooLarge }
-        let (batcher, user) = (self[call.eventLoop], Authority.number(of: caller))
+        let batcher = self[call.eventLoop]
         guard status.alarms.refusal(of: kind, cost: cost) != nil else {
-            return batcher.propose(
-                kind, id: id, entry: entry, cost: cost, call, user: user, response: response, then: then)
+            return batcher.propose(kind, id: id, entry: entry, cost: cost, call, response: response, then: then)
         }
         // The alarm may just have been disarmed through another member.
         readLinearizably(for: call) { view in
             if case .failure(let error) = view { return call.fail(Status(error)) }
             if let refusal = status.alarms.refusal(of: kind, cost: cost) { return call.fail(Status(refusal)) }
-            batcher.propose(kind, id: id, entry: entry, cost: cost, call, user: user, response: response, then: then)
+            batcher.propose(kind, id: id, entry: entry, cost: cost, call, response: response, then: then)
             batcher.flush()
         }
     }
