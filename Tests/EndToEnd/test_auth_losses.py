@@ -95,6 +95,18 @@ def test_a_long_read_ends_only_with_what_it_rests_on(member_with, loss):
 
 
 @pytest.mark.soak
+def test_a_long_read_without_a_user_ends_when_auth_is_enabled(member_with):
+    with closing(UserCalls(member_with(None, *CHEAP).start())) as calls:
+        for number in range(48):
+            calls.quiet(None, "KV.Put", key=b"b%d" % number, value=bytes(1_000_000))
+        chunks = calls.client(None).method("KV.RangeStream")(api().messages.RangeRequest(key=b"b", range_end=b"d"))
+        next(chunks)
+        set_up(calls)
+        with pytest.raises(grpc.RpcError, match=OLD.details):
+            list(chunks)
+
+
+@pytest.mark.soak
 def test_snapshots_and_renewals_end(member_with):
     member = member_with(None, *CHEAP).start()
     calls = UserCalls(member)

@@ -3,8 +3,8 @@
 /// Its owner counts the seconds by a timer and does not read them from a clock, so that a pause of the server is not held against
 /// its clients.
 package struct HolderProgress: Sendable {
-    /// Moving this many bytes is progress, and a trickle is not. A thousand clients that share a link of 2 MB/s all make progress.
-    package static let step = 8 << 10
+    /// Moving this many bytes is progress, and a trickle is not. 5,000 clients that share a link of 2 MB/s all make progress.
+    package static let step = 1 << 10
     /// A holder has stalled after this long without progress. That leaves room for some retransmissions on a long link.
     package static let stallSeconds = 5
 

@@ -60,7 +60,7 @@ package enum LoadRule: String, CaseIterable, Sendable {
             )
         case .stalledHolder:
             (
-                "A client has not sent or read 8 KiB in 5 s, and others wait for memory.",
+                "A client has not sent or read 1 KiB in 5 s, and others wait for memory.",
                 "The largest such holder loses its memory: its stalled calls end, and its other calls go on."
             )
         case .keptView:
@@ -76,13 +76,13 @@ package enum LoadRule: String, CaseIterable, Sendable {
 
         case .laggingWatcher:
             (
-                "A stream has 1 MiB unread and 128 more responses waiting, as in etcd, or the memory for events is used up.",
+                "A stream has 1 MiB unread, or less in a crowd, and 128 more responses waiting, as in etcd, or the memory for events is used up.",
                 "Its watchers keep only their revisions, and catch up from the history."
             )
         case .stalledWatcher:
             (
                 "A compaction is about to remove events that a watcher needs, and the memory for events is used up.",
-                "The largest holder that has read nothing for 2 s, and for longer than that watcher, loses its events. "
+                "The largest holder that has read nothing for 10 s, and for longer than that watcher, loses its events. "
                     + "Its watchers fall back to their revisions, and are cancelled if those are compacted."
             )
         case .compactedHistory:

@@ -24,7 +24,7 @@ extension WatchHub {
         guard table.count > 0 else { return }
         compacted.append(CompactedHistory(history: history, through: min(revision, history.currentRevision)))
         for stream in streams.indices where streams[stream].isBlocked || streams[stream].laggingCount > 0 {
-            if backlogHasRoom(Int32(stream)) { unblock(Int32(stream)) }
+            if backlogHasRoom(Int32(stream)) { unblock(Int32(stream)) } else { blockIfOutOfRoom(Int32(stream)) }
         }
     }
 

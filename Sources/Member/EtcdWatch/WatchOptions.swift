@@ -15,9 +15,9 @@ package struct WatchOptions: Sendable {
     package var backlogResponses = 0
     /// The memory for the backlogs of all streams, in which events that several watchers get together count once.
     package var backlogByteLimit = 192 << 20
-    /// A client that has read nothing of its stream for this long is *stalled*. A link of 2 MB/s carries ``streamByteLimit`` and
-    /// the largest value in less.
-    package var stallMilliseconds: Int64 = 2_000
+    /// A client that has not read what was pending on its stream for this long is *stalled*. A link of 2 MB/s carries
+    /// ``streamByteLimit`` for each of some twenty streams in that time.
+    package var stallMilliseconds: Int64 = 10_000
     /// By how much `db` may grow while lagging watchers read what a compaction removes: a few commits, and far less near the quota.
     package var growthByteLimit = 64 << 20
     /// The member's; 0 or less for none.

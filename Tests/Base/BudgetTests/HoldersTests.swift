@@ -31,7 +31,7 @@ import Testing
         #expect(losers(under: .overflow, without: [.responseOverflow]) == [3, 2])
     }
 
-    @Test(arguments: [(0, true), (100, true), (2_000, false)])
+    @Test(arguments: [(0, true), (100, true), (400, false)])
     func aTrickleIsNoProgress(bytesPerSecond: Int, stalls: Bool) {
         var (progress, hasStalled) = (HolderProgress(), false)
         for second in 1...60 {

@@ -364,6 +364,30 @@ import Testing
         #expect(clients.map(\.channel.isActive) == [true, true])
     }
 
+    /// Neither one huge response nor a crowd of small ones that are not read keeps a large read waiting for good.
+    @Test(arguments: [(1, 5_000_000), (30, 40_000)])
+    func unreadResponsesLeaveRoomForOthers(clients: Int, size: Int) throws {
+        let memory = ResponseMemory(limit: 1_000_000)
+        let method = Method.stream { call in
+            // The first fills the window.
+            for length in [65_535, size] { call.send([UInt8](repeating: 1, count: length)) }
+            return Idle()
+        }
+        let frozen = try (0..<clients).map { _ in
+            try RawClient(methods: ["/t.T/Watch": method]) { $0.responseMemory = memory }
+        }
+        for client in frozen {
+            try client.open()
+            try client.write(Frame.call("/t.T/Watch", stream: 1))
+        }
+        let reader = try connect(RequestMemory(limit: .max), memory)
+        try call("Read", on: reader)
+        #expect(ended.value == (clients == 1 ? [.ok] : []))
+        for client in frozen { client.loop.advanceTime(by: Self.stallTime) }
+        try reader.run()
+        #expect(ended.value == [.ok])
+    }
+
     /// A body that is larger than the memory must still reach its watchers, and leave room for others.
     @Test(arguments: [(400_000, 400_000), (3_000_000, 500_000)])
     func aBodyThatManyStreamsSendCountsOnce(size: Int, counted: Int) throws {

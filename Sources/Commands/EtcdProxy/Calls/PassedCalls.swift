@@ -66,15 +66,16 @@ final class PassedCalls: @unchecked Sendable {
             method, message, as: caller, isRepeatable: isRepeatable, deadline: call.deadline, tour: tour
         ) {
             [self] length in
-            if let claim { return claim.resize(to: length) }
+            let counted = responses.capped(length)
+            if let claim { return claim.resize(to: counted) }
             guard length > Self.smallResponse else { return }
-            claim = responses.take(length, for: call.connectionNumber)
+            claim = responses.take(counted, for: call.connectionNumber)
             guard claim == nil else { return }
             guard Self.canBeSentLater(method, message) else {
-                return claim = responses.adopt(length, for: call.connectionNumber)
+                return claim = responses.adopt(counted, for: call.connectionNumber)
             }
             inFlight?.cancel()
-            call.wait(for: length, of: responses) { [self] in
+            call.wait(for: counted, of: responses) { [self] in
                 ask(method, call, caller, message, tour: tour, granted: $0, answer)
             }
         } _: { [self] result in

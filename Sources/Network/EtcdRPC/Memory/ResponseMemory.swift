@@ -7,7 +7,7 @@ import NIOCore
 ///
 /// Code that builds a large response asks first, and waits if there is no room. A response that exists is always queued.
 public final class ResponseMemory: Sendable {
-    /// What a connection may leave unread in any case: enough for a client that reads.
+    /// What a connection may leave unread without losing it in an overflow: enough for a client that reads.
     public static let connectionAllowance = 64 << 10
 
     /// The bytes up to which responses are granted memory. Those that cannot wait, such as events, may take as much again.
@@ -51,16 +51,19 @@ public final class ResponseMemory: Sendable {
 /// Confined to the connection's event loop.
 final class UnreadResponses {
     private let budget: SharedBudget
+    private let account: MemoryAccount
     let stall: StallDetector
-    /// The unread bytes, and how many of those count in the budget for this connection.
-    private(set) var (total, counted) = (0, 0)
+    /// The unread bytes.
+    private(set) var total = 0
+    /// How many of those count in the budget for this connection, and how many more only toward an overflow.
+    private var counted = (inBudget: 0, beyond: 0)
     /// The longest response since nothing was unread. One huge response is not the client's fault; many that wait together are.
     private(set) var longest = 0
     /// How many bytes of responses the socket has taken.
     var takenBytes = 0
 
     init(of memory: ResponseMemory, connection: UInt64, on eventLoop: any EventLoop) {
-        budget = memory.budget
+        (budget, account) = (memory.budget, memory.account)
         stall = StallDetector(memory.evictor, connection: connection, on: eventLoop)
     }
 
@@ -90,10 +93,14 @@ final class UnreadResponses {
     func note(_ unread: Int, shared: Int = 0) {
         if unread == 0 { longest = 0 }
         guard unread != total else { return }
-        if unread - shared != counted { budget.note(unread - shared - counted, for: stall.connection) }
-        (total, counted) = (unread, unread - shared)
+        let inBudget = budget.capped(unread - shared)
+        let beyond = max(0, unread - shared - max(inBudget, longest))
+        if inBudget != counted.inBudget { budget.note(inBudget - counted.inBudget, for: stall.connection) }
+        if beyond != counted.beyond { account.change(by: beyond - counted.beyond) }
+        (total, counted) = (unread, (inBudget, beyond))
+        // Enough connections fill the memory with a few bytes each, so any of them can stall.
+        if (unread > 0) != stall.isHolding { stall.isHolding = unread > 0 }
         let allowance = ResponseMemory.connectionAllowance
-        if (unread > allowance) != stall.isHolding { stall.isHolding = unread > allowance }
         let excess = max(0, unread - longest) / allowance * allowance
         if stall.isHolding, excess != stall.holding.excess { stall.note(excess: excess) }
     }

@@ -26,8 +26,7 @@ final class SharedBodies: Sendable {
     init(in budget: SharedBudget) { self.budget = budget }
 
     func use(_ bytes: [UInt8]) -> Use {
-        // An event cannot be split. One counts as half of the limit at most, so that it does not stop all other responses.
-        let count = min(bytes.count, budget.limit / 2)
+        let count = budget.capped(bytes.count)
         entries.withLock { $0[Self.address(of: bytes), default: Entry(claim: budget.adopt(count, for: 0))].uses += 1 }
         return Use(bytes, of: self)
     }

@@ -28,6 +28,9 @@ package final class SharedBudget: Sendable {
         state = Mutex(State(budget: ByteBudget(limit: account.policy.rules.has(rule) ? limit : .max)))
     }
 
+    /// What `bytes` count that cannot be split or made to wait. Half of the limit at most, so that they do not stop everybody else.
+    package func capped(_ bytes: Int) -> Int { min(bytes, limit / 2) }
+
     package var used: Int { bytes.load(ordering: .relaxed) }
 
     private func change<Result: Sendable>(_ body: (inout State) -> Result) -> Result {

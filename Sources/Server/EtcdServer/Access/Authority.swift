@@ -237,10 +237,14 @@ final class Authority: Sendable {
     }
 
     /// Refuses a read whose user has since lost its password or its permission. A read may have waited for long, so other changes of
-    /// users and roles must not fail it.
+    /// users and roles must not fail it. One that began without auth is refused if that has been enabled since.
     func confirm(_ permit: ReadPermit?, _ check: (Authorisation) throws(EtcdError) -> Void) throws(EtcdError) {
-        guard let permit, isEnabled, permit.state.revision != revision else { return }
+        guard isEnabled, permit?.state.revision != revision else { return }
         let state = publisher.latest
+        guard let permit else {
+            guard !state.isEnabled || (try? check(.keys(state, .nobody))) != nil else { throw .authOldRevision }
+            return
+        }
         guard state.user(permit.user)?.passwordHash == permit.state.user(permit.user)?.passwordHash,
             (try? check(.keys(state, Caller(user: permit.user, revision: state.revision)))) != nil
         else { throw .authOldRevision }

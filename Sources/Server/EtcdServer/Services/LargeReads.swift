@@ -120,7 +120,7 @@ final class LargeReads: Sendable {
     }
 
     /// A single response counts as half of the memory at most, so that it does not stop all others.
-    func claimed(for bytes: Int) -> Int { min(bytes, memory.limit / 2) }
+    func claimed(for bytes: Int) -> Int { memory.budget.capped(bytes) }
 
     /// The status for a client that is too slow. etcd has no such case, because it holds the whole response in memory.
     /// The response may be that of an applied write, so the code must not be one at which clients send the request again.
