@@ -267,6 +267,8 @@ def bodies(port: int, seconds: float, seed: int, scale: float) -> str:
             if number % 3 == 2:
                 one.sendall(upgrade)
                 one.recv(4096)
+            # A server stops reading a request that waits for memory.
+            one.settimeout(0.05)
             one.sendall((calls, body, socket_frame)[number % 3])
             sent += len((calls, body, socket_frame)[number % 3])
         except OSError:

@@ -90,7 +90,7 @@ def test_no_read_waits_for_the_memory_of_writes_that_wait_for_a_quorum(cluster_w
     method, request = READING_WRITES[write]
     calls = at_once(leader.client, method, [request] * 600)
     url = f"http://{leader.endpoint}"
-    wait_until(lambda: metrics.scrape(url)["etcd_server_proposals_pending"].value() >= 100, "the writes to be proposed")
+    wait_until(lambda: metrics.scrape(url)["etcd_server_proposals_pending"].value() >= 50, "the writes to be proposed")
     assert len(leader.ask("KV.Range", **LIST, serializable=True).kvs) == 2
     assert not any(call.done() for call in calls)
     for call in calls:

@@ -1,5 +1,6 @@
 """No client of `etcd grpc-proxy` can fail another's calls, hold them up, or see keys that are not for it."""
 
+import os
 import re
 import signal
 import socket
@@ -115,15 +116,18 @@ def test_more_responses_than_fit_at_once_are_all_served(member, proxy, kind):
     writes = [{"request_put": {"key": b"k"}}] * (kind == "writing txn")
     method, request = ("KV.Range", messages.RangeRequest(**read)) if kind == "range" else (
         "KV.Txn", messages.TxnRequest(success=[{"request_range": read}, *writes]))
+    # What one connection gets of the proxy's default budget. The reads ask for three times as much.
+    share = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 32
+    count = 250 if writes else min(800, 3 * share // 3_000_000)
     # So that all responses come at once.
     halt(member.process.pid)
-    calls = [client.method(method).future(request, timeout=120) for _ in range(250)]
+    calls = [client.method(method).future(request, timeout=120) for _ in range(count)]
     assert isinstance(client.call("KV.Range", key=b"k", timeout=1), Failure)
     member.process.send_signal(signal.SIGCONT)
-    assert all(calls.pop().result().ByteSize() > 3_000_000 for _ in range(250))
-    assert client.call("KV.Range", key=b"k").header.revision == first + 250 * len(writes)
+    assert all(calls.pop().result().ByteSize() > 3_000_000 for _ in range(count))
+    assert client.call("KV.Range", key=b"k").header.revision == first + count * len(writes)
     peak = int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{proxy.process.pid}/status").read_text())[1]) << 10
-    assert writes or peak < 550 << 20
+    assert writes or peak < 2 * share + (50 << 20)
 
 
 @pytest.mark.parametrize("flag", ("", "--experimental-serializable-ordering", "--experimental-leasing-prefix=owners/"))
