@@ -299,12 +299,11 @@ import Testing
 
     @Test func aClientThatReadsNothingLosesItsConnectionToThoseWhoWait() throws {
         let memory = ResponseMemory(limit: 400_000)
-        let (stalled, other) = (
-            try connect(RequestMemory(limit: .max), memory), try connect(RequestMemory(limit: .max), memory)
-        )
-        stalled.serverChannel.isWritable = false
-        try call("Read", on: stalled)
-        try call("Read", on: other)
+        let wires = try (0..<3).map { _ in try connect(RequestMemory(limit: .max), memory) }
+        // Each counts as half of the memory. Time passes only for the first.
+        let (stalled, other) = (wires[0], wires[2])
+        for wire in wires.dropLast() { wire.serverChannel.isWritable = false }
+        for wire in wires { try call("Read", on: wire) }
         stalled.loop.advanceTime(by: .seconds(Int64(HolderProgress.stallSeconds)))
         #expect(stalled.serverChannel.isActive && ended.value.isEmpty)
         stalled.loop.advanceTime(by: .seconds(1))
