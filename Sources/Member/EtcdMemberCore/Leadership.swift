@@ -15,7 +15,7 @@ struct LeadershipHandover {
 /// Leadership transfer: on a client's request, and before the leader stops or is removed.
 extension MemberCore {
     /// The election timeouts for which the target of a transfer may be writing its vote. A slower disk serves no request anyway.
-    private static let longestVote = 5
+    private static let maximumVoteTimeouts = 5
 
     /// Starts a leadership transfer to the voter `target`. ``Output/handovers`` has `token` when that has succeeded or
     /// failed.
@@ -46,7 +46,7 @@ extension MemberCore {
     /// Whether the target of a transfer may be writing its vote, even if Raft has given up. An entry would then cost both the election.
     var transfereeMayBeVoting: Bool {
         guard let (id, term, tick) = lastTransferee, term == self.term else { return false }
-        return ticks - tick < Self.longestVote * settings.electionTicks && peerActiveSince(id) != nil
+        return ticks - tick < Self.maximumVoteTimeouts * settings.electionTicks && peerActiveSince(id) != nil
             && settings.rules.has(.lateVote)
     }
 

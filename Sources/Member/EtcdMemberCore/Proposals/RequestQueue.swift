@@ -149,14 +149,14 @@ struct RequestQueue {
     /// This many requests or bytes are worth a message to the followers, even while the leader's disk is busy.
     private static let fullBatch = (requests: 128, bytes: 128 << 10)
     /// In milliseconds: long enough for a batch to make its sync and its messages count for little.
-    private static let longestGathering: Int64 = 20
+    private static let maximumGathering: Int64 = 20
 
     /// Whether the batch waits for more. While a leader's log is being written, it could not be written anyway; proposed together,
     /// requests are one append and one message for each follower. That saves processor time, which only a fast disk makes scarce.
     private mutating func gathers(_ core: MemberCore, now: Int64) -> Bool {
         let since = gatheringSince ?? now
         let gathers =
-            core.isLeader && core.isWritingEntries && now - since < Self.longestGathering
+            core.isLeader && core.isWritingEntries && now - since < Self.maximumGathering
             && queue.batch.count < Self.fullBatch.requests && queue.batchBytes < Self.fullBatch.bytes
         gatheringSince = gathers ? since : nil
         return gathers
