@@ -30,8 +30,8 @@ def outcomes(calls: list) -> Counter:
 
 
 def test_large_puts_wait_beside_a_client_that_sends_nothing(member_with):
-    """That client is granted half of the memory, so these wait in flow control, with windows that change under them."""
-    member = member_with(None).start()
+    """That client is granted half of the memory, so these wait in flow control."""
+    member = member_with(None, f"--memory-budget-bytes={256 << 20}").start()
     announcement = b"\0" + (2_000_000).to_bytes(4, "big")
     with socket.create_connection(("127.0.0.1", member.port)) as silent:
         silent.sendall(PREFACE + frame(SETTINGS, 0, 0) + b"".join(
@@ -100,7 +100,7 @@ def test_no_read_waits_for_the_memory_of_writes_that_wait_for_a_quorum(cluster_w
 @pytest.mark.soak
 def test_writes_that_all_return_much_wait_for_memory_after_they_are_applied(member_with):
     """Together they return more than the memory for responses, and each shows the store as its write left it."""
-    client = Client(member_with(None).start().endpoint)
+    client = Client(member_with(None, f"--memory-budget-bytes={4 << 30}").start().endpoint)
     client.call("KV.Put", key=b"listed/large", value=bytes(900_000))
     write = {"success": [{"request_put": {"key": b"listed/small"}}, {"request_range": LIST}]}
     calls = at_once(client, "KV.Txn", [write] * 1200)
@@ -114,7 +114,7 @@ def test_writes_that_all_return_much_wait_for_memory_after_they_are_applied(memb
 @pytest.mark.soak
 @pytest.mark.parametrize(("path", "is_proxied"), [(RANGE, False), (RANGE + b"Stream", False), (RANGE, True)])
 def test_reads_at_a_revision_that_wait_for_memory_outlast_its_compaction(member_with, proxy_to, path, is_proxied):
-    member = member_with(None).start()
+    member = member_with(None, f"--memory-budget-bytes={4 << 30}").start()
     client = Client(member.endpoint)
     endpoint = proxy_to("grpc-proxy", [member.endpoint]).endpoint if is_proxied else member.endpoint
     revision = client.call("KV.Put", key=b"listed/large", value=bytes(600_000)).header.revision
@@ -166,7 +166,7 @@ def test_hashes_whose_callers_have_left_are_not_computed(member_with, method, me
 @pytest.mark.parametrize(("streams", "size"), [(1000, 4000), (20_000, 100)])
 def test_watchers_that_fall_behind_keep_their_streams_and_harm_nobody(member_with, streams, size):
     """They open no window, so all their events stay with the member."""
-    member = member_with(None, "--unsafe-no-fsync").start()
+    member = member_with(None, f"--memory-budget-bytes={4 << 30}", "--unsafe-no-fsync").start()
     client = Client(member.endpoint)
     create = frame(HEADERS, END_HEADERS, 0, head(b"/etcdserverpb.Watch/Watch")), frame(DATA, 0, 0, b"\0\0\0\0\5\n\3\n\1w")
 
@@ -187,7 +187,7 @@ def test_watchers_that_fall_behind_keep_their_streams_and_harm_nobody(member_wit
 
 @pytest.mark.soak
 def test_an_event_with_all_values_of_the_store_holds_up_nobody(member_with):
-    client = Client((member := member_with(None, "--unsafe-no-fsync").start()).endpoint)
+    client = Client((member := member_with(None, f"--memory-budget-bytes={4 << 30}", "--unsafe-no-fsync").start()).endpoint)
     for start in range(0, 540, 20):
         puts = [{"key": b"w%d" % (start + number), "value": bytes(1 << 20)} for number in range(20)]
         assert outcomes(at_once(client, "KV.Put", puts)) == {"OK": 20}

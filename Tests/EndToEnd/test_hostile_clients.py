@@ -18,7 +18,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Benchmarks"))
 import attacks  # noqa: E402
 from honest import HonestClient, begin_attack  # noqa: E402
 
-# What the accounts of requests (768 MiB) or replies (512 MiB) allow, and room for all else.
+# What the budget allows for requests or for responses (512 MiB each), and room for all else.
 BOUND_MIB = 1024
 # Of each attack's usual size, so that the whole file takes a minute at most.
 SCALES = {"idle": 0.1, "watches": 0.1, "loris": 0.2, "bodies": 0.75, "ranges": 0.25}
@@ -57,7 +57,7 @@ def enable_auth(client: Client, endpoint: str) -> bytes:
 @pytest.mark.ours_only
 @pytest.mark.parametrize("name", attacks.ATTACKS)
 def test_honest_client_beside(name, member_with):
-    member: Member = member_with().start()
+    member: Member = member_with(None, f"--memory-budget-bytes={2 << 30}").start()
     port = int(member.endpoint.rsplit(":", 1)[1])
     client = Client(member.endpoint)
     if name == "ranges":

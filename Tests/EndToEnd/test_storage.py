@@ -243,7 +243,7 @@ class SlowReader:
 @pytest.mark.parametrize("method", ("Range", "RangeStream"))
 def test_slow_readers_of_large_ranges(member_with, method):
     """200 clients ask for 100 MB each and read nothing. The member keeps within its bound, and others go on."""
-    member = member_with(None).start()
+    member = member_with(None, f"--memory-budget-bytes={4 << 30}").start()
     client = Client(member.endpoint)
     fill(client, 5000)
     whole = good(client.call("KV.Range", key=b"\0", range_end=b"\0", timeout=60))
@@ -257,7 +257,7 @@ def test_slow_readers_of_large_ranges(member_with, method):
         assert good(client.call("KV.Range", key=b"other")).kvs[0].value == b"%d" % number
         most = max(most, resident_anonymous(member) - quiet)
         time.sleep(0.1)
-    # The named limit (LargeReads.memoryLimit), with room for the allocator.
+    # What responses may claim of this budget, with room for the allocator.
     assert most < 640 << 20, f"{most >> 20} MiB more than before"
     print(f"at most {most >> 20} MiB")
     # One that begins to read gets all of what was there when it asked.
@@ -272,7 +272,7 @@ def test_slow_readers_of_large_ranges(member_with, method):
 
 @pytest.mark.soak
 def test_more_slow_readers_than_the_memory_for_responses_holds_keep_nobody_waiting(member_with):
-    member = member_with(None).start()
+    member = member_with(None, f"--memory-budget-bytes={4 << 30}").start()
     client = Client(member.endpoint)
     fill(client, 500)
     good(client.call("KV.Put", key=b"large", value=bytes(1_000_000)))
@@ -327,7 +327,7 @@ FLOODS = {
 @pytest.mark.parametrize("kind", FLOODS)
 def test_many_small_requests_for_a_large_value(member_with, kind):
     """A request of a few bytes may ask for 1.5 MB, or 150 MB. Thousands at a time do not go beyond the bound either."""
-    member = member_with(None).start()
+    member = member_with(None, f"--memory-budget-bytes={256 << 20}").start()
     client = Client(member.endpoint)
     good(client.call("KV.Put", key=b"big", value=b"v" * 1_500_000))
     quiet = resident_anonymous(member)
@@ -340,9 +340,7 @@ def test_many_small_requests_for_a_large_value(member_with, kind):
         good(client.call("KV.Put", key=b"other", value=b"%d" % number, timeout=60))
         most = max(most, resident_anonymous(member) - quiet)
         time.sleep(0.05)
-    # The budget of responses (LargeReads.memoryLimit), and the last one that is granted, which
-    # may be 150 MB and grows by doubling, with room for the allocator. Without these bounds it was thousands of MiB.
-    assert most < 1 << 30, f"{most >> 20} MiB more than before"
+    assert most < 256 << 20, f"{most >> 20} MiB more than before"
     print(f"at most {most >> 20} MiB")
     for flood in floods:
         flood.socket.close()
@@ -356,7 +354,7 @@ def test_what_waits_when_the_memory_for_replies_is_used_up(member_with):
     """Large reads wait, and so do writes that answer with values, before they are carried out. All else goes on. Clients that
     hold the memory and read nothing lose it to those who wait."""
     size = 16 << 20  # More than what sockets take of the queues while nobody reads.
-    member = member_with(None, "--max-request-bytes", str(2 * size)).start()
+    member = member_with(None, f"--memory-budget-bytes={4 << 30}", "--max-request-bytes", str(2 * size)).start()
     client = Client(member.endpoint)
     good(client.call("KV.Put", key=b"big", value=b"v" * size))
     lease, leased = good(client.call("Lease.LeaseGrant", TTL=600)).ID, b"k" * 200_000
