@@ -28,8 +28,8 @@ struct ProgressBounds {
     private var newSegment: Int64 { Int64(LogWork.syncsOfNewSegment) * sync }
 
     /// A write waits for the sync that the leader has under way, for the one that a follower has under way, and for its own. It
-    /// travels to the leader and to the followers, and word of it travels the same ways back.
-    private var loneWrite: Int64 { 3 * sync + 2 * roundTrip + Self.turns }
+    /// travels to the leader and to the followers, and word of it travels the same ways back, after the leader's next sync.
+    private var loneWrite: Int64 { 4 * sync + 2 * roundTrip + Self.turns }
 
     /// Commits do not wait for a member outside the quick quorum. Once it has Raft's 512 appends in flight, as in etcd, the next wait
     /// for it to finish the sync that is under way and make another.
