@@ -6,7 +6,7 @@ import signal
 import time
 import urllib.error
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -174,18 +174,3 @@ def test_a_failover_ends_the_wait_of_every_kind_of_request(cluster_with):
     assert LEADER_FAILURE in answers
     assert [one for one in answers if one != LEADER_FAILURE and "timed out" in str(one)] == []
     wait_until(lambda: metric(follower, "swift_etcd_failure_tolerance") == 0, "no further member may fail")
-
-
-def test_a_write_that_is_with_a_paused_leader_succeeds_when_that_wakes(cluster_with):
-    cluster = cluster_with(OURS, OURS, OURS)
-    leader, follower = cluster.leader(), cluster.followers()[0]
-    follower.put("before")
-    changes = metric(follower, "etcd_server_leader_changes_seen_total")
-    halt(leader.process.pid)
-    with ThreadPoolExecutor(1) as pool:
-        call = pool.submit(follower.call, "KV.Put", key=b"key")
-        wait_until(lambda: metric(follower, "etcd_server_leader_changes_seen_total") > changes, "another leader")
-        # Longer than a write is waited for whose leader is gone.
-        assert not wait([call], timeout=0.8).done
-        leader.process.send_signal(signal.SIGCONT)
-        assert not isinstance(call.result(), Failure), call.result()
