@@ -140,7 +140,7 @@ def test_reads_at_a_revision_that_wait_for_memory_outlast_its_compaction(member_
             wait_until(lambda: metrics.scrape(url)["etcd_mvcc_range_total"].value() >= len(streams), "all reads to be prepared")
         else:
             # No metric counts streams. The readers' threads take reads in order, so this one begins after them.
-            assert client.call("KV.Range", **LIST).count == 1
+            assert list(client.method("KV.RangeStream")(api().messages.RangeRequest(**LIST)))
         client.call("KV.Compact", revision=client.call("KV.Put", key=b"listed/large").header.revision)
         widest = (1 << 30).to_bytes(4, "big")
         paused.sendall(frame(SETTINGS, 0, 0, b"\0\4" + widest) + frame(WINDOW_UPDATE, 0, 0, widest))
