@@ -142,7 +142,10 @@ import Testing
         for _ in 0..<5 { socket.takeOne() }
         client.loop.advanceTime(by: .minutes(10))
         #expect(client.channel.isActive)
-        withExtendedLifetime(memory.budget.claim(1 << 20, for: .max, user: { 0 }, on: client.loop, granted: {})) {
+        // The first takes the half that the client has left, and the second waits.
+        withExtendedLifetime(
+            (0..<2).map { _ in memory.budget.claim(1 << 19, for: .max, user: { 0 }, on: client.loop, granted: {}) }
+        ) {
             client.loop.advanceTime(by: .seconds(2))
         }
         #expect(!client.channel.isActive)
