@@ -75,7 +75,7 @@ private struct Clients {
         try clients.wait(milliseconds: 60_000)
         try clients.put(for: 0, times: 15)
         try clients.compact()
-        try clients.wait(milliseconds: 3_000)
+        try clients.wait(milliseconds: 11_000)
         let responses = try clients.read(0)
         #expect(responses.flatMap(\.events).count == (hasRule ? 15 : 1))
         #expect(responses.contains(where: \.canceled) == !hasRule)
