@@ -17,6 +17,27 @@ import Testing
         #expect(answers.firstIndex { $0.hasPrefix("answer \(request)") } == place)
     }
 
+    /// Each sync takes half a second, and during each the leader proposes something by itself.
+    @Test func aLeadersOwnEntriesKeepNoWriteFromASlowLog() throws {
+        let member = try SimulatedMember()
+        try member.elect()
+        func proposeOwn() { #expect(member.core.tryPropose([member.core.entryWithoutEffect()])) }
+        proposeOwn()
+        member.turn()
+        for round in 0..<5 {
+            try member.writeLog()
+            if round == 1 { _ = member.request(.put, Requests.put("a", "1"), ticket: 1) }
+            proposeOwn()
+            for _ in 0..<5 {
+                member.tick()
+                member.turn()
+            }
+            try member.synchronizeLog()
+            member.turn()
+        }
+        #expect(member.answers.map(\.ticket) == [1])
+    }
+
     @Test func aWriteThatIsCancelledWithoutALeaderIsNeverApplied() throws {
         let trio = try Trio(seed: 1)
         let member = trio.members[0]

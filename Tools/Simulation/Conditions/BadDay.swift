@@ -86,6 +86,7 @@ final class BadDay {
         world.network.lasting?.heal()
         for machine in world.members { machine.diskSpeed.lasting = nil }
         occupied?.backendWork.isBusy = false
+        occupied?.appliedWhenFull = nil
         occupied?.core.stages = conditions.thresholds.member.stages ?? DrawnThresholds.usualStages
         // Any order wakes the thread.
         if let process = occupied.take() { process.order(.prepareSegment(process.opened.log)) }

@@ -26,7 +26,7 @@ extension MemberCore {
 
     /// Whether this leader keeps new entries until its slow write is done. If some went ahead, they would take the next sync of each
     /// member for themselves, and the rest would wait for two.
-    var waitsForLog: Bool { logWrites.isInSlowWrite && isLeader && !diskHasFailed && settings.rules.has(.overdueLog) }
+    var waitsForLog: Bool { logWrites.isWorthAwaiting && isLeader && !diskHasFailed && settings.rules.has(.overdueLog) }
 
     private func withholds(_ message: Message) -> Bool {
         switch message.type {

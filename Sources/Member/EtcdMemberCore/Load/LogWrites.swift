@@ -27,17 +27,20 @@ struct LogWrites {
     /// The ticks that the present write has taken.
     private(set) var waitedTicks = 0
     private var wasOverdue = false
+    /// Whether something was ordered during the present write.
+    private var hasNext = false
     /// What a usual disk writes in the time that the last write spent on its sync.
     private(set) var bytesPerSync = 0
 
     var isOverdue: Bool { waitedTicks >= Self.overdueTicks }
 
-    /// Whether a write is under way that is overdue, or will be if it takes as long as the last one.
-    var isInSlowWrite: Bool { isOverdue || wasOverdue && outstanding > 0 }
+    /// Whether new entries had better wait until the present write is done: it is overdue, or will be if it takes as long as the last
+    /// one. If slow writes follow each other anyway, as for revocations, entries go with the next, or they might wait for ever.
+    var isWorthAwaiting: Bool { wasOverdue ? outstanding > 0 && !hasNext : isOverdue }
 
     mutating func ordered(_ order: Message, now: Int64) {
         guard filters.ordered.needsSync(order) else { return }
-        if outstanding == 0 { beganAt = now }
+        if outstanding == 0 { beganAt = now } else { hasNext = true }
         outstanding += 1
     }
 
@@ -53,7 +56,7 @@ struct LogWrites {
         // The bytes may have taken ten times as long as on a usual disk. Only the rest is certain to have been the sync.
         bytesPerSync = max(0, Int(now - beganAt) * Self.usualRate - 10 * bytes)
         wasOverdue = isOverdue
-        (beganAt, waitedTicks) = (now, 0)
+        (beganAt, waitedTicks, hasNext) = (now, 0, false)
     }
 
     mutating func tick() { if outstanding > 0 { waitedTicks += 1 } }
