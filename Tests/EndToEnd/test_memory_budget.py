@@ -1,7 +1,6 @@
 """One number bounds what clients can make a member hold, and clients that hold memory cost healthy ones nothing."""
 
 import contextlib
-import gzip
 import json
 import os
 import re
@@ -9,7 +8,6 @@ import socket
 import sys
 import threading
 import time
-import urllib.request
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -35,10 +33,7 @@ MEGABYTE = bytes(1_000_000)
 
 
 def by_label(member: Member, name: str) -> dict[str, float]:
-    """Asks as Prometheus does. Uncompressed, the page is so large that `response-overflow` would refuse it."""
-    asked = urllib.request.Request(f"http://{member.endpoint}/metrics", headers={"Accept-Encoding": "gzip"})
-    with urllib.request.urlopen(asked, timeout=30) as page:
-        samples = metrics.parse(gzip.decompress(page.read()).decode())[f"swift_etcd_{name}"].samples
+    samples = metrics.scrape(f"http://{member.endpoint}")[f"swift_etcd_{name}"].samples
     return {labels[0][1]: value for (_, labels), value in samples.items()}
 
 

@@ -179,18 +179,25 @@ import Testing
         #expect(requests.value == 500)
     }
 
-    /// Small answers go out nevertheless: of a health check, for one.
-    @Test(arguments: [(100_000, 503), (1_000, 200)]) func largeAnswersAreRefusedWhileTheMemoryIsOverrun(
-        size: Int, status: Int
-    ) throws {
+    /// Metrics are a large response, and a health check is a small one.
+    @Test func pagesAreServedDuringAnOverflowUnlessManyAreUnread() throws {
         let memory = ResponseMemory(limit: 10)
         memory.budget.note(20, for: 0)
-        let (client, socket, _) = try makeSlowClient(answer: size) { $0.responseMemory = memory }
-        try client.write(Array("GET / HTTP/1.1\r\nhost: a\r\n\r\n".utf8))
-        #expect(socket.held < 10_000)
-        while socket.held > 0 { socket.takeOne() }
+        var clients: [(RawClient, SlowSocket)] = []
+        func status(ofPage size: Int, isRead: Bool) throws -> Int? {
+            let (client, socket, _) = try makeSlowClient(answer: size) { $0.responseMemory = memory }
+            clients.append((client, socket))
+            try client.write(Array("GET / HTTP/1.1\r\nhost: a\r\n\r\n".utf8))
+            while isRead, socket.held > 0 { socket.takeOne() }
+            return Int(socket.first.split(separator: " ")[1])
+        }
+        let size = ResponseMemory.reserveBytes / 20
+        for _ in 0..<30 { #expect(try status(ofPage: size, isRead: true) == 200) }
+        #expect(try (0..<30).count { _ in try status(ofPage: size, isRead: false) == 503 } == 9)
+        #expect(try status(ofPage: 1_000, isRead: true) == 200)
+        for (_, socket) in clients { while socket.held > 0 { socket.takeOne() } }
+        #expect(try status(ofPage: size, isRead: true) == 200)
         #expect(memory.used == 20)
-        #expect(socket.first.hasPrefix("HTTP/1.1 \(status) "))
     }
 
     /// The time for a request begins with it, not with the end of the one before.

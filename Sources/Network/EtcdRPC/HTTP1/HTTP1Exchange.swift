@@ -134,8 +134,11 @@ final class HTTP1Exchange: HTTPExchange {
         guard !hasBegun, let connection else { return }
         let memory = server.configuration.responseMemory
         // Other methods may have changed something, which their clients must learn.
-        if head.method == .GET, response.body.count > ResponseMemory.connectionAllowance, memory.refusesUnasked() {
-            return respond(HTTPResponse(status: 503, text: "too many responses are unread\n"))
+        if head.method == .GET, response.body.count > ResponseMemory.connectionAllowance, memory.overflows {
+            connection.responseClaim = memory.overflowReserve.take(response.body.count, for: connection.intake.number)
+            if connection.responseClaim == nil, memory.refusesUnasked() {
+                return respond(HTTPResponse(status: 503, text: "too many responses are unread\n"))
+            }
         }
         var headers = response.headers.filter { $0.name.lowercased() != "content-length" }
         headers.append(("content-length", String(response.body.count)))

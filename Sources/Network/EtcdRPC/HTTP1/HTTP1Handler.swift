@@ -58,8 +58,13 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
 
     /// Bytes of responses that the socket has not taken.
     private(set) var pendingBytes = 0 {
-        didSet { unread?.note(pendingBytes) }
+        didSet {
+            unread?.note(pendingBytes)
+            if pendingBytes == 0 { responseClaim = nil }
+        }
     }
+    /// Is kept until the socket has taken those bytes.
+    var responseClaim: SharedBudget.Claim?
     /// How many of `pendingBytes`, and how many ends of responses, are with the socket.
     private var givenBytes = 0
     private var givenEnds = 0

@@ -10,12 +10,17 @@ public final class ResponseMemory: Sendable {
     /// What a connection may leave unread without losing it in an overflow: enough for a client that reads.
     public static let connectionAllowance = 64 << 10
 
+    /// Some dozens of uncompressed pages of metrics.
+    static let reserveBytes = 4 << 20
+
     /// The bytes up to which responses are granted memory. Those that cannot wait, such as events, may take as much again.
     public var limit: Int { budget.limit }
     package let budget: SharedBudget
     /// Has the bytes of ``budget``, and whatever else the server keeps for responses.
     package let account: MemoryAccount
     let bodies: SharedBodies
+    /// Admits whole responses to HTTP/1.1 GETs during an overflow, until they are read. Monitoring must work just then.
+    let overflowReserve = SharedBudget(limit: ResponseMemory.reserveBytes)
     let evictor: Evictor
 
     /// A budget of `limit` bytes.
@@ -36,8 +41,11 @@ public final class ResponseMemory: Sendable {
     /// Whether the memory is exhausted.
     public var isUsedUp: Bool { used >= limit }
 
-    /// Whether a response that cannot wait must be refused, because such responses have taken as much again as the limit.
-    package func refusesUnasked() -> Bool { account.used / 2 >= limit && account.policy.applies(.responseOverflow) }
+    /// Whether the responses that cannot wait have taken as much again as the limit.
+    var overflows: Bool { account.used / 2 >= limit }
+
+    /// Whether a further such response must be refused.
+    package func refusesUnasked() -> Bool { overflows && account.policy.applies(.responseOverflow) }
 
     /// Reserves `count` bytes. Returns false, and reserves none, if that would go beyond the limit.
     public func reserve(_ count: Int) -> Bool { budget.add(count, for: 0) { count <= $0.limit - $0.used } }
