@@ -44,6 +44,26 @@ def test_large_puts_wait_beside_a_client_that_sends_nothing(member_with):
 
 
 @pytest.mark.soak
+@pytest.mark.parametrize(("size", "connections"), [(8_000, 1), (40_000, 1), (40_000, 100)])
+def test_five_thousand_puts_wait_for_a_quorum_in_the_memory_of_a_small_member(cluster_with, size, connections):
+    # No write times out meanwhile.
+    cluster = cluster_with("ours", "ours", election_timeout=10_000, memory_budget_bytes=256 << 20)
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    clients = [Client(leader.endpoint) for _ in range(connections)]
+
+    def started() -> float:
+        return metrics.scrape(f"http://{leader.endpoint}")["grpc_server_started_total"].value(grpc_method="Put")
+
+    follower.pause()
+    calls = [call for client in clients for call in at_once(client, "KV.Put", [{"key": b"k", "value": bytes(size)}] * (5000 // connections))]
+    wait_until(lambda: started() == 5000, "all puts to arrive")
+    follower.resume()
+    assert outcomes(calls) == {"OK": 5000}
+    for client in clients:
+        client.close()
+
+
+@pytest.mark.soak
 def test_a_herd_of_lists(member_with):
     """Each is sorted, so they come faster than the readers answer them."""
     client = Client(member_with(None).start().endpoint)

@@ -40,12 +40,12 @@ package enum LoadRule: String, CaseIterable, Sendable {
         switch self {
         case .requestMemory:
             (
-                "Large requests have taken half of the memory for requests, or a connection holds as much as is left of that half.",
+                "Large requests have taken their share of the memory for requests, or a connection holds as much as is left of that share.",
                 "Further requests of more than 8 KiB wait in flow control. Users and connections take turns."
             )
         case .requestOverflow:
             (
-                "What clients have sent unasked fills the other half of the memory for requests.",
+                "What clients have sent unasked fills the rest of the memory for requests. With a budget of 256 MiB or more, that takes over 5,000 calls.",
                 "Requests get `too many requests` or status 503, first those of the connections that hold most. Each connection may still hold 16 KiB."
             )
         case .responseMemory:

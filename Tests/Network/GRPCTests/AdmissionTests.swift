@@ -137,8 +137,44 @@ import Testing
         for _ in 0..<5 { try client.write(Frame(.data, stream: 3, [UInt8](repeating: 1, count: 13_106))) }
         let frames = try client.readFrames()
         #expect(frames.count { $0.kind == Frame.Kind.settings.rawValue && $0.flags == 0 } == 1)
-        #expect(frames.allSatisfy { $0.stream == 0 } && client.channel.isActive)
+        #expect(!frames.contains { $0.kind == Frame.Kind.reset.rawValue } && client.channel.isActive)
         withExtendedLifetime(taken) {}
+    }
+
+    /// The crowd is a tenth of that which a budget of 256 MiB serves, and so is the memory that is left to it.
+    @Test(arguments: [8_000, 40_000], [1, 250]) func aCrowdWaitsItsTurn(bytes: Int, connections: Int) throws {
+        var configuration = Server.Configuration()
+        configuration.limit(by: MemoryBudget(bytes: 256 << 20))
+        let memory = configuration.requestMemory
+        let others = [memory.granted, memory.backlog].map { $0.adopt($0.limit / 10 * 9, for: 0) }
+        let later = Method.unary { [calls] call, _ in calls.value.append(call) }
+        let wires = try (0..<connections).map { _ in
+            try Wire(methods: ["/t.T/Later": later], server: { $0 = configuration })
+        }
+        for wire in wires {
+            try wire.run()
+            try call("Later", bytes: bytes, times: 500 / connections, on: wire)
+        }
+        while !calls.value.isEmpty {
+            for call in exchange(&calls.value, with: []) { call.respond([]) }
+            for wire in wires { try wire.run() }
+        }
+        #expect(ended.value.count { $0 == .ok } == 500)
+        withExtendedLifetime(others) {}
+    }
+
+    /// A distant client renews leases and creates watches at one window in each round trip.
+    @Test func aStreamingCallGetsItsWholeWindowWhateverTheBudget() throws {
+        let client = try RawClient(methods: ["/t.T/Watch": .stream { _ in Idle() }]) {
+            $0.limit(by: MemoryBudget(bytes: MemoryBudget.smallest))
+        }
+        try client.open()
+        try client.write(Frame(.settings, flags: Frame.acknowledgement))
+        try client.write(Frame.call("/t.T/Watch", stream: 1))
+        for _ in 0..<2 { try client.write(Frame(.data, stream: 1, [0] + Frame.word(1) + [1])) }
+        let first = Int(client.server.configuration.firstStreamWindow)
+        let updates = try client.frames(.windowUpdate).filter { $0.stream == 1 }
+        #expect(updates.map(\.payload) == [Frame.word(UInt32(65_535 - first + 6))])
     }
 
     @Test(arguments: [true, false]) func aClientThatSendsNothingLosesItsGrantToThoseWhoWait(isOn: Bool) throws {

@@ -206,7 +206,8 @@ extension HTTP2Session {
             let payload = frame.pointee.ping.opaque_data
             delegate.receivedPingAcknowledgement(withUnsafeBytes(of: payload) { $0.loadUnaligned(as: UInt64.self) })
         case NGHTTP2_SETTINGS.rawValue:
-            if head.flags & Self.acknowledgement == 0 { delegate.receivedSettings(self) }
+            guard head.flags & Self.acknowledgement != 0 else { return delegate.receivedSettings(self) }
+            delegate.receivedSettingsAcknowledgement(self)
         case NGHTTP2_RST_STREAM.rawValue:
             takenCalls += 1
             delegate.receivedReset(of: stream(raw, head.stream_id))

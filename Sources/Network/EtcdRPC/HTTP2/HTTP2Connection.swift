@@ -55,6 +55,7 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
     func receivedData(_ count: Int, _ session: HTTP2Session) { session.openConnectionWindow() }
     func receivedPing() {}
     func receivedSettings(_ session: HTTP2Session) {}
+    func receivedSettingsAcknowledgement(_ session: HTTP2Session) {}
     func receivedReset(of stream: HTTP2Stream?) {}
     func sentReset(code: UInt32) {}
     func receivedGoAway(code: UInt32, lastStream: Int32, debug: UnsafeRawBufferPointer) {}

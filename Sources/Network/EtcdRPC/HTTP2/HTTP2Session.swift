@@ -300,7 +300,12 @@ final class HTTP2Session: @unchecked Sendable {
             Int(nghttp2_session_get_stream_effective_local_window_size(raw, stream.id))
             - Int(nghttp2_session_get_stream_effective_recv_data_length(raw, stream.id))
         let increment = min(initial + ahead, Self.largestWindow) - open
-        guard increment >= max(1, min(window, initial) / 2) else { return }
+        if increment >= min(window, initial) / 2 { widenWindow(of: stream, by: increment) }
+    }
+
+    /// Lets the peer send `increment` more bytes on `stream`.
+    func widenWindow(of stream: HTTP2Stream, by increment: Int) {
+        guard let raw, increment > 0, !stream.remoteEnded else { return }
         nghttp2_submit_window_update(raw, Self.noFlags, stream.id, Int32(increment))
     }
 

@@ -11,6 +11,8 @@ protocol HTTP2SessionDelegate: AnyObject {
     func receivedPingAcknowledgement(_ payload: UInt64)
     /// The peer sent settings, for which nghttp2 may have adjusted the window of every open stream.
     func receivedSettings(_ session: HTTP2Session)
+    /// The peer has applied this side's settings, and so has the session.
+    func receivedSettingsAcknowledgement(_ session: HTTP2Session)
     /// The peer reset a stream; nil if that was closed already.
     func receivedReset(of stream: HTTP2Stream?)
     /// A stream was reset for what the peer did wrong on it, or for an error of ours.

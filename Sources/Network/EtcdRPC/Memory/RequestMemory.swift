@@ -1,4 +1,5 @@
 import EtcdBudget
+import EtcdWireFormat
 
 /// The memory that the requests of all connections take, from their first bytes until their responses.
 ///
@@ -13,10 +14,15 @@ public final class RequestMemory: Sendable {
     /// The backlog that a connection may have in any case: enough for most requests.
     static let connectionAllowance = 16 << 10
 
+    /// How many calls the backlog is made to hold: the 5,000 callers that a member is built for, and a few to spare.
+    private static let crowd = 5_120
+    /// The window in which a small request arrives without a further round trip.
+    private static let smallestWindow = smallMessage + MessageReader.prefixLength
+
     /// Keeps a disk busy with the largest requests, also from far away.
     static let usualLimit = 256 << 20
 
-    /// The limit of the granted bytes. The backlog may take as much again.
+    /// The limit of the granted bytes. The backlog may take as much again, or more of a small budget.
     public let limit: Int
     let granted: SharedBudget
     /// Nobody waits for this one: its bytes have arrived.
@@ -26,15 +32,28 @@ public final class RequestMemory: Sendable {
     /// A budget of `limit` bytes.
     public convenience init(limit: Int) { self.init(limit: limit, LoadPolicy()) }
 
-    init(limit: Int, _ policy: LoadPolicy) {
+    /// Divides `bytes` between grants and the backlog. The backlog gets half, or up to three quarters if a crowd needs that.
+    convenience init(dividing bytes: Int, _ policy: LoadPolicy) {
+        let ofCrowd = Self.crowd * (Self.smallestWindow + Self.callOverhead)
+        let backlog = max(bytes / 2, min(ofCrowd + ofCrowd / Backlog.heldPerFree, bytes / 4 * 3))
+        self.init(limit: bytes - backlog, backlogLimit: backlog, policy)
+    }
+
+    init(limit: Int, backlogLimit: Int? = nil, _ policy: LoadPolicy) {
         let account = MemoryAccount(.requests, policy)
         self.limit = limit
         granted = SharedBudget(limit: limit, in: account, rule: .requestMemory)
-        backlog = SharedBudget(limit: limit, in: account, rule: .requestOverflow)
+        backlog = SharedBudget(limit: backlogLimit ?? limit, in: account, rule: .requestOverflow)
         // Nobody can wait for the backlog, so it counts as wanted before it is full.
         evictor = Evictor(policy) { [granted, backlog] in
-            granted.isWanted || backlog.used > limit / 2 ? .waiting : .none
+            granted.isWanted || backlog.used > backlog.limit / 2 ? .waiting : .none
         }
+    }
+
+    /// How many bytes each call may send unasked, so that a whole crowd can wait, even on one connection.
+    var firstWindow: Int {
+        let ofOneConnection = backlog.limit / (Backlog.heldPerFree + 1) * Backlog.heldPerFree
+        return max(Self.smallestWindow, ofOneConnection / Self.crowd - Self.callOverhead)
     }
 
     /// The bytes in use, without the connections' allowances.
@@ -58,7 +77,7 @@ public final class RequestMemory: Sendable {
 final class Backlog {
     /// A connection may hold this many times what is free. So one can use most of the backlog, and those that hold most are refused
     /// first.
-    private static let heldPerFree = 8
+    static let heldPerFree = 16
 
     private let budget: SharedBudget
     private let connection: UInt64
@@ -71,7 +90,9 @@ final class Backlog {
     init(of memory: RequestMemory, connection: UInt64) {
         budget = memory.backlog
         self.connection = connection
-        block = min(64 << 10, budget.limit / 1024)
+        // Up to two blocks are spare. They must not count for more than the allowance leaves out, or many connections would fill
+        // the backlog with them.
+        block = min(RequestMemory.connectionAllowance / 2, budget.limit / 1024)
     }
 
     deinit { if taken > 0 { budget.note(-taken, for: connection) } }

@@ -67,6 +67,8 @@ public final class Server: Sendable {
         package var user: (@Sendable (UnaryCall) -> UInt64)?
         /// The flow-control window of a stream: how many bytes a client may send unasked.
         public var streamWindow: Int32 = 256 * 1024
+        /// A stream begins with no more than this, and gets the rest of its window when it is known not to wait for memory.
+        var firstStreamWindow = Int32.max
         /// The flow-control window of a connection, in bytes. It opens as bytes arrive, so streams that wait do not use
         /// it up. It grows for messages whose memory is granted.
         public var connectionWindow: Int32 = 4 * 1024 * 1024
@@ -103,16 +105,13 @@ public final class Server: Sendable {
         /// Lets `budget` alone bound the memory of requests and responses.
         package mutating func limit(by budget: MemoryBudget, _ policy: LoadPolicy = LoadPolicy()) {
             self.policy = policy
-            requestMemory = RequestMemory(limit: budget[.requests] / 2, policy)
+            requestMemory = RequestMemory(dividing: budget[.requests], policy)
             responseMemory = ResponseMemory(limit: budget[.responses] / 2, policy)
             (pendingLimit, connectionPendingLimit) = (.max, .max)
-            // A window cannot be taken back, since a client may have spent it already. That includes HTTP/2's own first window.
-            let share = requestMemory.limit / Self.waitingCalls
-            streamWindow = Int32(max(LinkWindow.initialSize, min(share, Int(streamWindow))))
+            // The windows are fixed: one cannot be taken back, since a client may have spent it already.
+            firstStreamWindow = Int32(min(requestMemory.firstWindow, Int(streamWindow)))
+            streamWindow = max(Int32(LinkWindow.initialSize), firstStreamWindow)
         }
-
-        /// The first windows of this many calls fit into the backlog of requests, unless the budget is small.
-        private static let waitingCalls = 5_000
 
         var keepalive: HTTP2Connection.Keepalive {
             HTTP2Connection.Keepalive(interval: keepaliveInterval, timeout: keepaliveTimeout)
@@ -120,7 +119,7 @@ public final class Server: Sendable {
 
         var sessionSettings: HTTP2Session.Settings {
             HTTP2Session.Settings(
-                maximumStreams: maximumConcurrentStreams, streamWindow: streamWindow,
+                maximumStreams: maximumConcurrentStreams, streamWindow: min(streamWindow, firstStreamWindow),
                 connectionWindow: connectionWindow, maximumHeaderList: maximumHeaderList)
         }
     }

@@ -42,8 +42,9 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     var arrivedBytes = 0
     private var link: LinkWindow
     private var connectionWindow: Int
-    /// The window with which streams begin.
     let streamWindow: Int
+    /// How much of that window a stream lacks when it begins.
+    let withheldWindow: Int
     private var deadlineTimer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
 
@@ -74,6 +75,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         backlogLimit = configuration.maximumRequestBytes
         sending = StallDetector(configuration.requestMemory.evictor, connection: number, on: loop.eventLoop)
         streamWindow = Int(configuration.streamWindow)
+        withheldWindow = max(0, streamWindow - Int(configuration.firstStreamWindow))
         maximumMessageSize = configuration.maximumMessageSize
         pingPolicy = PingPolicy(
             minimumInterval: configuration.minimumPingInterval,
@@ -175,6 +177,12 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         guard exceedsResets(session.streams.count / Self.streamsPerReset) else { return }
         reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_settings", "client changed its settings too often")
         session.stopReading(code: NGHTTP2_ENHANCE_YOUR_CALM.rawValue)
+    }
+
+    /// Streams that began before the client knew the settings have HTTP/2's own first window, and keep it. Go's client spends a window
+    /// before it sends, so its frames may follow this acknowledgement.
+    override func receivedSettingsAcknowledgement(_ session: HTTP2Session) {
+        for stream in session.streams { session.widenWindow(of: stream, by: withheldWindow) }
     }
 
     private func exceedsResets(_ count: Int) -> Bool {

@@ -40,8 +40,11 @@ extension ServerStream {
     /// Lets the client send all of an admitted message, and a window beyond what has been read.
     func openWindow() {
         guard incoming.phase != .waiting else { return }
-        let rest = incoming.phase == .open && kind != .http ? incoming.length - reader.bufferedBytes : 0
-        session?.openWindow(of: self, ahead: rest - held.count - heldBytes, window: connection.streamWindow)
+        let isAdmitted = incoming.phase == .open
+        let rest = isAdmitted && kind != .http ? incoming.length - reader.bufferedBytes : 0
+        // These send one window in each round trip for as long as they last.
+        let widening = kind == .streaming || kind == .http && isAdmitted ? connection.withheldWindow : 0
+        session?.openWindow(of: self, ahead: rest + widening - held.count - heldBytes, window: connection.streamWindow)
     }
 
     /// Updates how many bytes the connection counts for this request. Returns the refusal if that is too much.
