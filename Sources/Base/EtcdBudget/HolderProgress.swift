@@ -8,6 +8,12 @@ package struct HolderProgress: Sendable {
     /// A holder has stalled after this long without progress. That leaves room for some retransmissions on a long link.
     package static let stallSeconds = 5
 
+    /// What a client must send in that time to keep `held` bytes of a memory of `limit` bytes that is used up.
+    ///
+    /// All holders together must send 2 MiB at most, a fifth of what a link of 2 MB/s carries. So uploads that only share such a link
+    /// keep their memory, and a few that are much slower cannot keep it from fast ones.
+    package static func step(holding held: Int, of limit: Int) -> Int { max(step, held / max(8, limit / (2 << 20))) }
+
     /// The total at the last progress.
     private var mark: Int
     private var idleSeconds = 0
@@ -15,9 +21,11 @@ package struct HolderProgress: Sendable {
     /// - Parameter total: how many bytes the client has moved so far.
     package init(total: Int = 0) { mark = total }
 
-    package mutating func countSecond(total: Int) {
-        if total - mark >= Self.step { self = Self(total: total) } else { idleSeconds += 1 }
+    package mutating func countSecond(total: Int, step: Int = HolderProgress.step) {
+        if total - mark >= step { self = Self(total: total) } else { idleSeconds += 1 }
     }
 
-    package func isStalled(total: Int) -> Bool { idleSeconds >= Self.stallSeconds && total - mark < Self.step }
+    package func isStalled(total: Int, step: Int = HolderProgress.step) -> Bool {
+        idleSeconds >= Self.stallSeconds && total - mark < step
+    }
 }

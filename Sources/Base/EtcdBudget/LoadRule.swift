@@ -60,7 +60,7 @@ package enum LoadRule: String, CaseIterable, Sendable {
             )
         case .stalledHolder:
             (
-                "A client has not sent or read 1 KiB in 5 s, and others wait for memory.",
+                "A client has not sent or read 1 KiB in 5 s, or an upload is slow for what it holds, and others wait for memory.",
                 "The largest such holder loses its memory: its stalled calls end, and its other calls go on."
             )
         case .keptView:

@@ -202,17 +202,40 @@ import Testing
         #expect(try silent.frames(.headers).map(\.stream) == [1] && silent.channel.isActive)
     }
 
-    @Test(arguments: [(2_000, true), (100, false)])
-    func aSlowSenderKeepsItsGrantUnlessItTrickles(bytesPerSecond: Int, keeps: Bool) throws {
-        let memory = RequestMemory(limit: 1 << 20)
-        let (slow, waiting) = (try connectRaw(memory), try connectRaw(memory))
-        try Self.announce(2_000_000, stream: 1, on: slow)
-        try Self.announce(500_000, stream: 1, on: waiting)
-        for _ in 0..<30 {
-            try slow.write(Frame(.data, stream: 1, [UInt8](repeating: 1, count: bytesPerSecond)))
-            slow.loop.advanceTime(by: .seconds(1))
+    /// Eight uploads have all the memory. At 250 kB/s each, they only share a link of 2 MB/s.
+    @Test(arguments: [(250_000, false), (2_000, true)])
+    func slowUploadsGoOnAndLetAFastOnePass(bytesPerSecond: Int, isPassed: Bool) throws {
+        let (length, seconds) = (2_000_000, 7)
+        let memory = RequestMemory(limit: 8 * length)
+        let slow = try (0..<8).map { _ in try connectRaw(memory) }
+        func send(_ count: Int, on client: RawClient) throws {
+            for _ in 0..<count / 2_000 {
+                try client.write(Frame(.data, stream: 1, [UInt8](repeating: 1, count: 2_000)))
+            }
         }
-        #expect(memory.granted.used == (keeps ? 2_000_000 : 500_000))
+        for client in slow { try Self.announce(UInt32(length), stream: 1, on: client) }
+        let fast = try connect(memory)
+        try call("Now", bytes: 1 << 20, on: fast)
+        for _ in 0..<seconds {
+            for client in slow {
+                try send(bytesPerSecond, on: client)
+                client.loop.advanceTime(by: .seconds(1))
+            }
+        }
+        try fast.run()
+        #expect(ended.value == (isPassed ? [.ok] : []))
+        for client in slow { try send(length - seconds * bytesPerSecond, on: client) }
+        #expect(calls.value.count == slow.count)
+        try answerAll(fast)
+    }
+
+    @Test func aRequestWithoutItsGrantGoesOnWhileTheBacklogHasRoom() throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let (silent, next, last) = (try connectRaw(memory), try connectRaw(memory), try connectRaw(memory))
+        for client in [silent, next, last] { try Self.announce(2_000_000, stream: 1, on: client) }
+        silent.loop.advanceTime(by: .seconds(60))
+        #expect(memory.granted.isWanted)
+        #expect(try silent.frames(.headers).isEmpty, "its end would free nothing for the one that waits")
     }
 
     /// Each of these fits its first window, so it cannot be made to wait.

@@ -31,13 +31,16 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
-        stall = StallDetector(server.configuration.requestMemory.evictor, connection: number, on: context.eventLoop)
+        let memory = server.configuration.requestMemory
+        stall = StallDetector(memory.evictor, connection: number, on: context.eventLoop)
         stall?.start(
             MemoryHolder(
-                movedBytes: { [self] in receivedBytes }, countSecond: { [self] isStalled in isStalled ? expected : 0 },
+                movedBytes: { [self] in receivedBytes }, step: { [self] in memory.step(forAdmitted: expected) },
+                countSecond: { [self] isStalled in isStalled && memory.isWanted(from: incoming) ? expected : 0 },
                 evict: { [self] _, isStalled in
-                    if isStalled { evict() }
-                    return isStalled
+                    guard isStalled, memory.isWanted(from: incoming) else { return false }
+                    evict()
+                    return true
                 }))
     }
 

@@ -44,10 +44,21 @@ public final class RequestMemory: Sendable {
         self.limit = limit
         granted = SharedBudget(limit: limit, in: account, rule: .requestMemory)
         backlog = SharedBudget(limit: backlogLimit ?? limit, in: account, rule: .requestOverflow)
-        // Nobody can wait for the backlog, so it counts as wanted before it is full.
-        evictor = Evictor(policy) { [granted, backlog] in
-            granted.isWanted || backlog.used > backlog.limit / 2 ? .waiting : .none
-        }
+        evictor = Evictor(policy) { [granted, backlog] in granted.isWanted || Self.isShort(backlog) ? .waiting : .none }
+    }
+
+    /// Nobody can wait for the backlog, so it counts as wanted before it is full.
+    private static func isShort(_ backlog: SharedBudget) -> Bool { backlog.used > backlog.limit / 2 }
+
+    /// Whether others would gain by what an admitted `message` can lose: its grant, or else the backlog that it has become.
+    func isWanted(from message: IncomingMessage) -> Bool {
+        message.phase == .open && (message.claim != nil || Self.isShort(backlog))
+    }
+
+    /// How many bytes are progress for a connection whose admitted messages have `length` bytes.
+    func step(forAdmitted length: Int) -> Int {
+        granted.used >= limit || Self.isShort(backlog)
+            ? HolderProgress.step(holding: length, of: limit) : HolderProgress.step
     }
 
     /// How many bytes each call may send unasked, so that a whole crowd can wait, even on one connection.

@@ -5,6 +5,8 @@ import NIOCore
 struct MemoryHolder {
     /// How many bytes the client has sent or read so far.
     var movedBytes: () -> Int
+    /// How many of those are progress now.
+    var step: () -> Int = { HolderProgress.step }
     /// Is called once a second, and returns how many bytes it holds for calls that have stalled.
     var countSecond: (_ isConnectionStalled: Bool) -> Int
     /// Takes its memory by `rule`. Returns false if it has nothing to lose after all.
@@ -54,7 +56,9 @@ final class StallDetector: @unchecked Sendable {
     func evict(by rule: LoadRule) {
         holding = Holders.Holding()
         guard isHolding, let holder else { return }
-        guard holder.evict(rule, progress?.isStalled(total: holder.movedBytes()) ?? false) else { return }
+        guard holder.evict(rule, progress?.isStalled(total: holder.movedBytes(), step: holder.step()) ?? false) else {
+            return
+        }
         evictor.ledger.note(rule)
         progress = nil
     }
@@ -69,10 +73,10 @@ final class StallDetector: @unchecked Sendable {
         timer = eventLoop.scheduleTask(in: .seconds(1)) { [self] in
             timer = nil
             guard isHolding, let holder else { return }
-            let total = holder.movedBytes()
-            progress?.countSecond(total: total)
+            let (total, step) = (holder.movedBytes(), holder.step())
+            progress?.countSecond(total: total, step: step)
             if progress == nil { progress = HolderProgress(total: total) }
-            let stalled = holder.countSecond(progress?.isStalled(total: total) ?? false)
+            let stalled = holder.countSecond(progress?.isStalled(total: total, step: step) ?? false)
             report(Holders.Holding(stalled: stalled, excess: holding.excess))
             schedule()
         }

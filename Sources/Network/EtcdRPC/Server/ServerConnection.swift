@@ -102,14 +102,22 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
             server.register(self, on: channel)
             unread.start(on: channel, countSecond: countUnreadSecond, evict: evictResponses)
         }
+        let memory = server.configuration.requestMemory
         sending.start(
             MemoryHolder(
                 movedBytes: { [self] in arrivedBytes },
-                countSecond: { [self] isStalled in isStalled ? admittedBytes : 0 },
+                step: { [self] in memory.step(forAdmitted: admittedBytes) },
+                countSecond: { [self] isStalled in isStalled ? wantedUploads.reduce(0) { $0 + $1.incoming.length } : 0
+                },
                 evict: { [self] _, isStalled in
-                    if isStalled { for stream in streams { stream.evictRequest() } }
-                    return isStalled
+                    let losers = isStalled ? wantedUploads : []
+                    for stream in losers { stream.evictRequest() }
+                    return !losers.isEmpty
                 }))
+    }
+
+    private var wantedUploads: [ServerStream] {
+        streams.filter { server.configuration.requestMemory.isWanted(from: $0.incoming) }
     }
 
     private var streams: [ServerStream] { sessionIfOpen?.streams.compactMap { $0 as? ServerStream } ?? [] }

@@ -31,7 +31,8 @@ extension ServerStream {
     }
 
     /// The client does not send what was admitted, and others wait. It may be a proxy that has those bytes behind a request which
-    /// waits, so at first the call loses only its grant, and what it then sends is backlog. It ends if it stalls again.
+    /// waits, so at first the call loses only its grant, and what it then sends is backlog. It ends if it stalls again while the
+    /// backlog is short.
     func evictRequest() {
         guard incoming.phase == .open, incoming.claim.take() == nil || noteHeld() != nil else { return }
         evict("grpc: the request was not sent while others waited for its memory")
