@@ -81,7 +81,7 @@ package enum LoadRule: String, CaseIterable, Sendable {
             )
         case .stalledWatcher:
             (
-                "A compaction is about to remove events that a watcher needs, and the memory for events is used up.",
+                "A watcher is about to lose compacted events, since it has paused for 10 s or `db` grows, and the memory for events is used up.",
                 "The largest holder that has read nothing for 10 s, and for longer than that watcher, loses its events. "
                     + "Its watchers fall back to their revisions, and are cancelled if those are compacted."
             )

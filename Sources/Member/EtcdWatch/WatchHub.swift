@@ -44,6 +44,12 @@ package final class WatchHub {
     var compactedRevision: Int64
     /// Oldest first.
     var compacted: [CompactedHistory] = []
+    /// When all streams are next searched for those that need these views.
+    var nextReview: Int64 = 0
+    /// How often they have been searched.
+    var reviewCount = 0
+    /// The stream that the last search found to read the oldest view, and to have made progress last.
+    var latestReader: Int?
 
     /// The owner's time, in milliseconds.
     package var now: Int64 = 0

@@ -14,6 +14,10 @@ struct CompactedHistory {
 }
 
 extension WatchHub {
+    /// How often the cost and the readers of old views are checked, in milliseconds: well within the time for which a compaction
+    /// waits for one.
+    package static let reviewInterval: Int64 = 100
+
     /// Whether ``follow(_:)`` is due now and then, even without a step.
     package var readsCompactedHistory: Bool { !compacted.isEmpty }
 
@@ -23,6 +27,7 @@ extension WatchHub {
         compactedRevision = revision
         guard table.count > 0 else { return }
         compacted.append(CompactedHistory(history: history, through: min(revision, history.currentRevision)))
+        nextReview = now
         for stream in streams.indices where streams[stream].isBlocked || streams[stream].laggingCount > 0 {
             if backlogHasRoom(Int32(stream)) { unblock(Int32(stream)) } else { blockIfOutOfRoom(Int32(stream)) }
         }
@@ -31,10 +36,10 @@ extension WatchHub {
     /// Releases the old views that are read no more, or cost too much. Returns the view for the next step: the newest one whose
     /// compactions the hub knows.
     package func follow(_ newest: any WatchHistory) -> (any WatchHistory)? {
-        makeRoomForCompactedEvents()
         while let old = compacted.first {
+            if now >= nextReview || !isReading(old) { review(old, beside: newest) }
             if isReading(old) {
-                if mayKeep(old.history, beside: newest) { break }
+                if growth(since: old, to: newest) <= allowedGrowth(for: old) { break }
                 options.ledger.note(.compactedHistory)
             }
             compacted.removeFirst()
@@ -42,18 +47,36 @@ extension WatchHub {
         return newest.compactedRevision > compactedRevision ? compacted.last?.history : newest
     }
 
-    /// An old view keeps the pages that are freed, so the file may grow instead.
-    private func mayKeep(_ old: any WatchHistory, beside newest: any WatchHistory) -> Bool {
-        guard options.rules.has(.compactedHistory) else { return true }
-        let room = options.quota > 0 ? max(0, options.quota - old.fileSize) : .max
-        return newest.fileSize - old.fileSize <= min(options.growthByteLimit, room / 4)
+    /// Searches all streams, which is too dear for every turn.
+    private func review(_ old: CompactedHistory, beside newest: any WatchHistory) {
+        nextReview = now + Self.reviewInterval
+        reviewCount += 1
+        makeRoomForCompactedEvents(isViewEnding: growth(since: old, to: newest) > allowedGrowth(for: old) / 2)
+        latestReader = streams.indices.lazy.filter { self.isReading(old, on: self.streams[$0]) }
+            .max { streams[$0].lastProgress < streams[$1].lastProgress }
     }
 
-    /// Whether a watcher needs a revision of `old`, and does not wait for a stalled client.
+    private func growth(since old: CompactedHistory, to newest: any WatchHistory) -> Int {
+        newest.fileSize - old.history.fileSize
+    }
+
+    /// An old view keeps the pages that are freed, so the file may grow instead.
+    private func allowedGrowth(for old: CompactedHistory) -> Int {
+        guard options.rules.has(.compactedHistory) else { return .max }
+        let room = options.quota > 0 ? max(0, options.quota - old.history.fileSize) : .max
+        return min(options.growthByteLimit, room / 4)
+    }
+
+    /// Whether a watcher needs a revision of `old`, and does not wait for a stalled client. Only right after a
+    /// review does false mean that none does.
     private func isReading(_ old: CompactedHistory) -> Bool {
         currentRevision < old.through || scans.contains { $0.cursor <= old.through }
             || waiting.contains(in: table) { $0.needed <= old.through }
-            || streams.contains { !($0.isBlocked && isStalled($0)) && needs(old, on: $0) }
+            || latestReader.map { isReading(old, on: streams[$0]) } == true
+    }
+
+    private func isReading(_ old: CompactedHistory, on stream: WatchStream) -> Bool {
+        !(stream.isBlocked && isStalled(stream)) && needs(old, on: stream)
     }
 
     /// Whether a watcher that waits for room on `stream` continues with a revision of `old`.

@@ -1,21 +1,24 @@
 import EtcdBudget
 
 // Who loses its backlog when the memory for events is used up. While the history has their events, watchers lose nothing by waiting
-// without memory. So it is taken from others only for events that a compaction is about to remove.
+// without memory. The same holds while the view before a compaction is kept for them. So it is taken from others only for events that
+// are about to go with that view.
 
 extension WatchHub {
     func isStalled(_ stream: WatchStream) -> Bool { now - stream.lastProgress >= options.stallMilliseconds }
 
     /// Lets the blocked streams that need compacted events continue, if need be at the cost of stalled ones.
     /// No batch may be in progress, since watchers move.
-    func makeRoomForCompactedEvents() {
-        guard !compacted.isEmpty else { return }
+    /// - Parameter isViewEnding: whether the view will soon cost too much. Until then it is kept for a client that reads.
+    func makeRoomForCompactedEvents(isViewEnding: Bool) {
         let claimants = streams.indices.filter { number in
             streams[number].flow == .blocked && compacted.contains { needs($0, on: streams[number]) }
         }
-        guard let latestProgress = claimants.map({ streams[$0].lastProgress }).max() else { return }
-        if backlogMemory.bytes >= options.backlogByteLimit, options.rules.has(.stalledWatcher) {
-            evictHolders(stalledBefore: latestProgress)
+        if backlogMemory.bytes >= options.backlogByteLimit, options.rules.has(.stalledWatcher),
+            let latest = claimants.max(by: { streams[$0].lastProgress < streams[$1].lastProgress }),
+            isViewEnding || isStalled(streams[latest])
+        {
+            evictHolders(stalledBefore: streams[latest].lastProgress)
         }
         for stream in claimants.map(Int32.init) where backlogHasRoom(stream) { unblock(stream) }
     }

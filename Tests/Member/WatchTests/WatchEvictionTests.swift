@@ -98,8 +98,34 @@ private struct Clients {
         try clients.wait(milliseconds: 60_000)
         try clients.put(for: 0, times: 5)
         try clients.compact()
+        try clients.wait(milliseconds: 10_000)
         #expect(try clients.read(1).flatMap(\.events).count == 6)
         #expect(try clients.read(2).last?.compactRevision == clients.store.currentRevision)
+    }
+
+    /// The one that reads gets its events from the old view, for as long as `db` has room for that.
+    @Test(arguments: [(0, 0), (33 << 20, 1)]) func aPausedWatcherLosesOnlyToOneThatNeedsItsMemory(
+        growth: Int, evictions: Int
+    ) throws {
+        var clients = Clients(count: 2)
+        try clients.put(for: 1, times: 21)
+        try clients.wait(milliseconds: 60_000)
+        try clients.put(for: 0, times: 15)
+        try clients.compact()
+        clients.store.fileSize += growth
+        try clients.wait(milliseconds: 1_000)
+        #expect(try clients.read(0).flatMap(\.events).count == 15)
+        #expect(clients.evictions == evictions)
+        #expect(try clients.read(1).contains(where: \.canceled) == (evictions > 0))
+    }
+
+    @Test func turnsDoNotSearchAllStreamsWhileAnOldViewIsKept() throws {
+        var clients = Clients(count: 100)
+        try clients.put(for: 99, times: 40)
+        try clients.compact()
+        let before = clients.hub.reviewCount
+        for _ in 0..<1_000 { try clients.wait(milliseconds: 1) }
+        #expect(clients.hub.readsCompactedHistory && clients.hub.reviewCount - before <= 10)
     }
 
     @Test func aClientThatKeepsReadingNeitherLosesMemoryNorEventsThatDoNotFit() throws {
@@ -125,6 +151,7 @@ private struct Clients {
         replay.startRevision = 1
         clients.hub.create(replay, on: WatchStreamID(0))
         try clients.compact(at: compacted)
+        try clients.wait(milliseconds: 10_000)
         #expect(clients.evictions == 1)
         let responses = try clients.read(1)
         let expected = clients.store.allChanges.filter { $0.revision > compacted }.map { "\($0.key)@\($0.revision)" }

@@ -57,8 +57,6 @@ package final class WatchLoop {
     private static let leastProgressInterval: Int64 = 100
     /// The approximate default interval.
     private static let standardProgressInterval: Int64 = 600_000
-    /// How often the cost of old views is checked, in milliseconds: well within the time for which a compaction waits for one.
-    private static let viewInterval: Int64 = 100
 
     /// Identifies the owner of a stream that began while auth was disabled; nil if it has not logged in.
     package var identify: (WatchStreamID) throws(EtcdError) -> (any WatchHolder)? = { _ in nil }
@@ -106,7 +104,7 @@ package final class WatchLoop {
 
     /// When the next turn is due if no event arrives; 0 for at once.
     package var deadline: Int64 {
-        hub.needsCatchUp ? 0 : min(nextProgress, readsCompactedHistory ? now + Self.viewInterval : .max)
+        hub.needsCatchUp ? 0 : min(nextProgress, readsCompactedHistory ? now + WatchHub.reviewInterval : .max)
     }
 
     /// Whether the next turn has only a few responses to hand out, and neither reads the history nor reports progress to all.
