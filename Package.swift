@@ -403,7 +403,7 @@ let serverTargets = group(
             ]),
         library(
             "EtcdBackupStorage", ["EtcdAge", "EtcdBackup", "EtcdBucket", "EtcdObjectStore", "EtcdZstd"]),
-        library("EtcdCoordination", ["EtcdAPI", "EtcdRPC", protobuf] + nio),
+        library("EtcdCoordination", ["EtcdAPI", "EtcdBudget", "EtcdRPC", protobuf] + nio),
         library("EtcdAuditLog", ["EtcdAPI", "EtcdGoText", "EtcdUsage", "EtcdWireFormat", crypto, protobuf]),
         library("EtcdJSONGateway", ["EtcdGoText", "EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
         library(
@@ -412,7 +412,7 @@ let serverTargets = group(
         library(
             "EtcdPeerTransport",
             [
-                "EtcdRPC", "EtcdSnapshotTransfer",
+                "EtcdBudget", "EtcdRPC", "EtcdSnapshotTransfer",
                 "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdGoText", "EtcdInvariants", "EtcdMembership", "EtcdMetrics",
                 "EtcdRaftMessages", "EtcdSockets", "EtcdTLS", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log,
             ] + nio),
@@ -454,7 +454,7 @@ let serverTargets = group(
         tests(
             "PeerTransportTests",
             [
-                "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdMembership", "EtcdMetrics",
+                "EtcdBackend", "EtcdBolt", "EtcdBudget", "EtcdDisk", "EtcdMembership", "EtcdMetrics",
                 "EtcdPeerTransport", "EtcdRaftMessages", "EtcdWriteAheadLog", "GenuineEtcd", crypto, log,
             ] + nio),
         tests(
@@ -467,7 +467,7 @@ let serverTargets = group(
                 .product(name: "X509", package: "swift-certificates"),
             ]),
         tests("TracingTests", ["EtcdRPC", "EtcdTracing"] + nio),
-        tests("CoordinationTests", ["EtcdCoordination", "EtcdRPC"]),
+        tests("CoordinationTests", ["EtcdBudget", "EtcdCoordination", "EtcdRPC"]),
         tests("AuditLogTests", ["EtcdAPI", "EtcdAuditLog", protobuf]),
     ])
 

@@ -19,6 +19,13 @@ package enum LoadRule: String, CaseIterable, Sendable {
     case stalledWatcher = "stalled-watcher"
     case compactedHistory = "compacted-history"
 
+    // MARK: Descriptors, threads and peers
+
+    case fileDescriptors = "file-descriptors"
+    case busyThreads = "busy-threads"
+    case lastingCalls = "lasting-calls"
+    case peerQueue = "peer-queue"
+
     // MARK: The log and the disks
 
     case fullLog = "full-log"
@@ -89,6 +96,33 @@ package enum LoadRule: String, CaseIterable, Sendable {
             (
                 "While watchers read what a compaction removes, `db` has grown by 64 MiB or a quarter of the room under the quota.",
                 "They are cancelled as compacted, so that the freed pages can be used again."
+            )
+
+        case .fileDescriptors:
+            (
+                "Clients have all descriptors but 150, 3 for each event loop and those that peers borrow; listeners without gRPC get 16 more. "
+                    + "Or the peer port has an eighth of them (at most 16,384, and 48 if clients use the rest), or the requests to one peer half as many. "
+                    + "Or 8,192 TLS handshakes wait for their clients.",
+                "New clients wait in the system's queue, as in etcd, and requests to a peer wait. "
+                    + "The peer port closes idle connections, then refuses new ones. "
+                    + "The oldest handshake is closed. "
+                    + "A member that could not open a file would stop."
+            )
+        case .busyThreads:
+            (
+                "One kind of work has all that it may: "
+                    + "256 snapshots to clients (128 on one connection), 8 to members, a password on each core (up to 15 logins a second each), or TLS handshakes on half of a busy event loop.",
+                "Further work of that kind waits, so that it delays no other calls or renewals, and snapshots pin no more pages."
+            )
+        case .lastingCalls:
+            (
+                "131,072 calls of `Lock`, `Campaign` and `Observe` are open, each with a task and a watch, or 8 of `etcdctl top`, each of which counts every request.",
+                "Further ones get `too many requests`."
+            )
+        case .peerQueue:
+            (
+                "The messages that wait to be sent to one member take as much as the memory for peers, or those that one of its streams has brought take an eighth of that, at most 64 MiB.",
+                "Further messages to it are dropped, counted and logged; Raft repeats all but proposals. Its stream is not read."
             )
 
         case .fullLog:

@@ -26,6 +26,7 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
 
     private let listener: TLSListener
     private let address: SocketAddress?
+    private let enforces: (TLSListener.Limit) -> Bool
     private let secured: (TLSListener.Peer) throws -> Void
     private let plain: (() throws -> Void)?
     private let refused: (String) -> Void
@@ -38,18 +39,20 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
     private var early: [ByteBuffer] = []
 
     init(
-        _ listener: TLSListener, address: SocketAddress?, secured: @escaping (TLSListener.Peer) throws -> Void,
+        _ listener: TLSListener, address: SocketAddress?, enforces: @escaping (TLSListener.Limit) -> Bool,
+        secured: @escaping (TLSListener.Peer) throws -> Void,
         plain: (() throws -> Void)?, refused: @escaping (String) -> Void
     ) {
         self.listener = listener
         self.address = address
+        self.enforces = enforces
         self.secured = secured
         self.plain = plain
         self.refused = refused
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
-        number = listener.pending.add(context.channel)
+        number = listener.pending.add(context.channel, enforces: enforces)
         let channel = context.channel
         deadline = context.eventLoop.scheduleTask(in: listener.timeout) { [self] in
             end(
@@ -115,12 +118,13 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
         state = .queued
         let queue = listener.handshakes(on: context.eventLoop)
         guard queue.isPaused else { return queue.run { self.shakeHands(context) } }
+        guard enforces(.shareOfEventLoop) else { return shakeHands(context) }
         // The delay is ours, so the connection is not among those that make room for others.
         if let number = number.take() { listener.pending.remove(number) }
         _ = context.channel.setOption(.autoRead, value: false)
         queue.run { [self, channel = context.channel] in
             guard case .queued = state else { return }
-            number = listener.pending.add(channel)
+            number = listener.pending.add(channel, enforces: enforces)
             _ = channel.setOption(.autoRead, value: true)
             shakeHands(context)
             channel.pipeline.fireChannelReadComplete()

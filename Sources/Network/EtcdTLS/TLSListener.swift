@@ -18,6 +18,14 @@ public final class TLSListener: Sendable {
         public var applicationProtocol: String?
     }
 
+    /// What a crowd of connections can meet.
+    package enum Limit: Sendable {
+        /// Too many handshakes wait for their clients, so the oldest is closed.
+        case pendingHandshakes
+        /// Handshakes have had their turn on the event loop, so this one waits.
+        case shareOfEventLoop
+    }
+
     /// How long a client may take from connecting to the end of the handshake and the checks. Go gives its own clients
     /// ten seconds, too.
     public static let handshakeTimeout = TimeAmount.seconds(10)
@@ -84,8 +92,18 @@ public final class TLSListener: Sendable {
         _ channel: any Channel, secured: @escaping (Peer) throws -> Void, plain: (() throws -> Void)? = nil,
         refused: @escaping (String) -> Void
     ) throws {
+        try secure(channel, enforces: { _ in true }, secured: secured, plain: plain, refused: refused)
+    }
+
+    /// - Parameter enforces: is told of each limit that the connection meets, and returns whether it holds.
+    package func secure(
+        _ channel: any Channel, enforces: @escaping (Limit) -> Bool, secured: @escaping (Peer) throws -> Void,
+        plain: (() throws -> Void)? = nil, refused: @escaping (String) -> Void
+    ) throws {
         try channel.pipeline.syncOperations.addHandler(
-            ListenerGate(self, address: channel.remoteAddress, secured: secured, plain: plain, refused: refused))
+            ListenerGate(
+                self, address: channel.remoteAddress, enforces: enforces, secured: secured, plain: plain,
+                refused: refused))
     }
 
     /// Why a client that presents `chain`, in DER, would be refused at any address; nil if it would not.
@@ -164,7 +182,7 @@ final class PendingHandshakes: Sendable {
     var count: Int { state.withLock { $0.channels.count } }
 
     /// Counts `channel` until `remove` is called with the returned number.
-    func add(_ channel: any Channel) -> UInt64 {
+    func add(_ channel: any Channel, enforces: (TLSListener.Limit) -> Bool = { _ in true }) -> UInt64 {
         let (number, superfluous) = state.withLock { state -> (UInt64, (any Channel)?) in
             let number = state.next
             state.next += 1
@@ -177,7 +195,7 @@ final class PendingHandshakes: Sendable {
             }
             return (number, nil)
         }
-        superfluous?.close(promise: nil)
+        if let superfluous, enforces(.pendingHandshakes) { superfluous.close(promise: nil) }
         return number
     }
 

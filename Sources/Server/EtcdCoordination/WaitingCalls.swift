@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdRPC
 import NIOCore
 import SwiftProtobuf
@@ -9,14 +10,18 @@ package final class WaitingCalls: Sendable {
     package static let usualLimit = 131_072
 
     private let limit: Int
+    private let policy: LoadPolicy
     private let count = Atomic<Int>(0)
     private let removals = Atomic<Int>(0)
     /// Of the calls that are still owed a response.
     private let tasks = Mutex<(last: Int, running: [Int: Task<Void, Never>])>((0, [:]))
     private let isUnderAuth: @Sendable () -> Bool
 
-    package init(limit: Int = usualLimit, isUnderAuth: @escaping @Sendable () -> Bool = { false }) {
-        (self.limit, self.isUnderAuth) = (limit, isUnderAuth)
+    package init(
+        limit: Int = usualLimit, policy: LoadPolicy = LoadPolicy(),
+        isUnderAuth: @escaping @Sendable () -> Bool = { false }
+    ) {
+        (self.limit, self.policy, self.isUnderAuth) = (limit, policy, isUnderAuth)
     }
 
     /// Answers `call` with what `body` makes of its request. The task is cancelled with the call, but it counts until
@@ -78,7 +83,7 @@ package final class WaitingCalls: Sendable {
     static let tooMany = Status(.resourceExhausted, "etcdserver: too many requests")
 
     func enter() -> Bool {
-        if count.wrappingAdd(1, ordering: .relaxed).newValue <= limit { return true }
+        if count.wrappingAdd(1, ordering: .relaxed).newValue <= limit || !policy.applies(.lastingCalls) { return true }
         leave()
         return false
     }

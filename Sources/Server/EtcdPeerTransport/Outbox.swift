@@ -10,8 +10,6 @@ struct Outbox {
     static let joinedAppendSize = 1 << 20
     /// What a waiting message takes in memory besides its entries.
     static let messageCost = 256
-    /// A last bound on the bytes of each queue, above the largest windows within which members send proposals and appends.
-    static let byteLimit = 1 << 30
 
     /// Messages that did not reach a member, and how many proposals were in them. Only those are not repeated by Raft.
     struct Loss: Equatable {
@@ -25,6 +23,7 @@ struct Outbox {
     }
 
     private struct Queue {
+        let byteLimit: Int
         var items = CircularBuffer<(message: Message, bytes: Int, expiry: NIODeadline)>()
         var bytes = 0
 
@@ -54,7 +53,7 @@ struct Outbox {
         }
 
         mutating func add(_ message: Message, expiry: NIODeadline, _ loss: inout Loss) {
-            guard bytes < Outbox.byteLimit else { return loss.add(message) }
+            guard bytes < byteLimit else { return loss.add(message) }
             let size = Outbox.messageCost + Outbox.entryBytes(of: message)
             items.append((message, size, expiry))
             bytes += size
@@ -66,11 +65,14 @@ struct Outbox {
     }
 
     private let lifetime: TimeAmount
-    private var control = Queue()
-    private var bulk = Queue()
+    private var control: Queue
+    private var bulk: Queue
 
-    /// - Parameter lifetime: the timeout of clients' requests.
-    init(lifetime: TimeAmount) {
+    /// - Parameters:
+    ///   - lifetime: the timeout of clients' requests.
+    ///   - byteLimit: a last bound on the messages with entries, and another on those without.
+    init(lifetime: TimeAmount, byteLimit: Int) {
+        (control, bulk) = (Queue(byteLimit: byteLimit), Queue(byteLimit: byteLimit))
         self.lifetime = lifetime
     }
 

@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdInvariants
 import EtcdRaftMessages
 import Synchronization
@@ -17,7 +18,7 @@ package struct ReceivedMessages: Sendable {
 final class PeerBacklog: Sendable {
     /// How many messages may wait, as in etcd. Beyond either limit the sender waits; nothing is dropped.
     static let messageLimit = 4096
-    /// How many bytes may wait. This is more than etcd queues for a stream (50 MiB), so that one
+    /// How many bytes may wait, however large the memory budget. This is more than etcd queues for a stream (50 MiB), so that one
     /// such burst fits.
     static let byteLimit = 64 << 20
     /// What a message and an entry take in memory besides their bytes.
@@ -31,13 +32,18 @@ final class PeerBacklog: Sendable {
     }
 
     private let byteLimit: Int
+    private let ledger: LoadLedger
     private let state = Mutex(State())
     private let readOn: @Sendable () -> Void
 
     /// - Parameter readOn: called when there is room again after ``holdsBack()`` has returned true; on the owner's
     ///   thread.
-    init(byteLimit: Int = PeerBacklog.byteLimit, readOn: @escaping @Sendable () -> Void = {}) {
+    init(
+        byteLimit: Int = PeerBacklog.byteLimit, ledger: LoadLedger = LoadLedger(),
+        readOn: @escaping @Sendable () -> Void = {}
+    ) {
         self.byteLimit = byteLimit
+        self.ledger = ledger
         self.readOn = readOn
     }
 
@@ -63,7 +69,10 @@ final class PeerBacklog: Sendable {
     /// use.
     func holdsBack() -> Bool {
         state.withLock { state in
-            if state.messages >= Self.messageLimit || state.bytes >= byteLimit { state.isHeldBack = true }
+            if !state.isHeldBack, state.messages >= Self.messageLimit || state.bytes >= byteLimit {
+                state.isHeldBack = true
+                ledger.note(.peerQueue)
+            }
             return state.isHeldBack
         }
     }

@@ -1,5 +1,7 @@
 import EtcdBackend
+import EtcdBudget
 import EtcdMetrics
+import EtcdRPC
 import EtcdRaftMessages
 import EtcdSnapshotTransfer
 import EtcdTLS
@@ -56,6 +58,10 @@ package final class PeerTransport: Sendable {
         /// How many received bytes of one source, such as a stream, may wait for the owner. Beyond that, the source is
         /// not read.
         package var backlogBytes = PeerBacklog.byteLimit
+        /// How many bytes each queue of messages to a peer may take. Beyond that, messages are dropped.
+        package var queueBytes = 2 * PeerBacklog.byteLimit
+        /// The rules for load that the transport follows.
+        private(set) var policy: LoadPolicy
         /// Whether all of Raft's other traffic is refused, so that peers take this member for down: it is being repaired.
         package var takesOnlySnapshots = false
         /// Gets the peer URLs of a member of this cluster whose traffic is refused for that reason.
@@ -84,6 +90,16 @@ package final class PeerTransport: Sendable {
             self.dialler = dialler
             self.metrics = metrics.network
             diskMetrics = metrics.disk
+            policy = LoadPolicy(ledger: metrics.load)
+        }
+
+        /// Sizes the queues by `budget`.
+        package mutating func limit(by budget: MemoryBudget, _ rules: LoadRules) {
+            policy = LoadPolicy(rules: rules, ledger: policy.ledger)
+            // No less than the windows within which a member sends proposals and appends, so that these are not dropped.
+            queueBytes = policy.limit(budget[.peers], by: .peerQueue)
+            // In a cluster of five, each of four peers has two streams.
+            backlogBytes = policy.limit(min(budget[.peers] / 8, PeerBacklog.byteLimit), by: .peerQueue)
         }
     }
 

@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdRaftMessages
 import Logging
 import NIOCore
@@ -27,7 +28,7 @@ final class Pipeline {
         self.id = id
         self.picker = picker
         self.core = core
-        outbox = Outbox(lifetime: .milliseconds(core.settings.requestTimeout))
+        outbox = Outbox(lifetime: .milliseconds(core.settings.requestTimeout), byteLimit: core.settings.queueBytes)
         connections = (0..<Self.connectionCount).map { _ in RequestConnection(dialer: core.dialer) }
     }
 
@@ -36,7 +37,9 @@ final class Pipeline {
     /// Puts `message` into the outbox.
     func send(_ message: Message) {
         guard message.type != .snapshot else { return core.events.snapshotReported(id, false) }
-        report(outbox.add(message, now: .now()), "dropped internal Raft message since sending buffer is full")
+        let loss = outbox.add(message, now: .now())
+        if loss.messages > 0 { core.settings.policy.ledger.note(.peerQueue) }
+        report(loss, "dropped internal Raft message since sending buffer is full")
         postWaiting()
     }
 

@@ -1,4 +1,6 @@
+import EtcdBudget
 import EtcdMembership
+import EtcdRPC
 import EtcdSockets
 import NIOCore
 
@@ -21,6 +23,7 @@ final class RequestPool: @unchecked Sendable {
     private let url: ServiceURL
     private let dialer: Dialer
     private let limit: Int
+    private let policy: LoadPolicy
     private var connections: [ObjectIdentifier: RequestConnection] = [:]
     private let descriptors = DescriptorLoan(reserve: DescriptorBudget.reservedForRequests)
     /// The one that was used last comes last and is taken first, so that those which are too many time out.
@@ -32,10 +35,11 @@ final class RequestPool: @unchecked Sendable {
     private var interval: Scheduled<Void>?
 
     /// - Parameter limit: the maximum number of connections. Further requests wait, each for as long as its timeout.
-    init(_ url: ServiceURL, dialer: Dialer, limit: Int) {
+    init(_ url: ServiceURL, dialer: Dialer, limit: Int, _ policy: LoadPolicy) {
         self.url = url
         self.dialer = dialer
         self.limit = limit
+        self.policy = policy
     }
 
     var isEmpty: Bool { connections.isEmpty && waiting.isEmpty }
@@ -65,9 +69,9 @@ final class RequestPool: @unchecked Sendable {
                 send()
             }
         }
-        while lacksConnections, connections.count < limit, dials < Self.dialsPerInterval,
-            descriptors.resize(to: connections.count + 1)
-        {
+        while lacksConnections, dials < Self.dialsPerInterval {
+            let hasRoom = connections.count < limit && descriptors.resize(to: connections.count + 1)
+            if !hasRoom, policy.applies(.fileDescriptors) { return }
             dial()
         }
     }

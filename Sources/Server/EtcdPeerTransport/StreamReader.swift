@@ -40,7 +40,9 @@ final class StreamReader: @unchecked Sendable {
         id = peer.id
         core = peer.core
         let resumption = Resumption(loop: core.loop)
-        backlog = PeerBacklog(byteLimit: core.settings.backlogBytes) { resumption.resume() }
+        backlog = PeerBacklog(byteLimit: core.settings.backlogBytes, ledger: core.settings.policy.ledger) {
+            resumption.resume()
+        }
         resumption.reader = self
     }
 

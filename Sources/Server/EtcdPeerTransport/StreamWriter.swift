@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdMembership
 import EtcdRaftMessages
 import Logging
@@ -6,6 +7,7 @@ import NIOCore
 /// Writes one of the streams that a peer has opened. Confined to the event loop.
 final class StreamWriter: @unchecked Sendable {
     /// Further messages stay unencoded once this many bytes wait for the network: until then they share their entries with the log.
+    /// A small budget allows only as many as a stream may bring.
     private static let encodedLimit = 8 << 20
     /// A batch is written out at this size, so that the socket does not wait for the end of a long one.
     private static let batchSize = 1 << 20
@@ -41,8 +43,7 @@ final class StreamWriter: @unchecked Sendable {
         encoder = StreamEncoder(kind)
         self.id = id
         self.core = core
-        // Far above what the buffers of a connection hold.
-        unconfirmed = UnconfirmedMessages(byteLimit: PeerBacklog.byteLimit)
+        unconfirmed = UnconfirmedMessages(byteLimit: core.settings.queueBytes)
     }
 
     private var kind: StreamKind { encoder.kind }
@@ -81,7 +82,9 @@ final class StreamWriter: @unchecked Sendable {
     /// Whether the network has taken everything.
     var isDrained: Bool { held.isEmpty && unsentBytes == 0 }
 
-    private var isFull: Bool { unsentBytes + waitingMessages * Outbox.messageCost >= Self.encodedLimit }
+    private var isFull: Bool {
+        unsentBytes + waitingMessages * Outbox.messageCost >= min(Self.encodedLimit, core.settings.backlogBytes)
+    }
 
     /// Adds `message` to the batch, or holds it until the network has taken more.
     func send(_ message: Message) {
@@ -90,8 +93,8 @@ final class StreamWriter: @unchecked Sendable {
         if kind == .appends, let last = held.last, message.term != last.term || message.index < last.index {
             (held, heldBytes) = ([], 0)
         }
-        // Raft has far less in flight, and repeats what is dropped.
-        guard heldBytes < Outbox.byteLimit else { return drop(message) }
+        // Raft has no more in flight, and repeats what is dropped.
+        guard heldBytes < core.settings.queueBytes else { return drop(message) }
         held.append(message)
         heldBytes += Outbox.messageCost + Outbox.entryBytes(of: message)
     }
@@ -116,6 +119,7 @@ final class StreamWriter: @unchecked Sendable {
     }
 
     private func drop(_ message: Message) {
+        core.settings.policy.ledger.note(.peerQueue)
         if !hasWarned {
             hasWarned = true
             log(.warning, "dropped internal Raft message since sending buffer is full")

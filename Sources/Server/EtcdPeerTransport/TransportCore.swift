@@ -1,5 +1,6 @@
 import Dispatch
 import EtcdBackend
+import EtcdBudget
 import EtcdInvariants
 import EtcdMembership
 import EtcdRPC
@@ -44,7 +45,8 @@ final class TransportCore: @unchecked Sendable {
     let board = StatusBoard()
     /// Counts the posts that the owner has not taken, for all senders together, because a sender's id is only what it
     /// claims.
-    private(set) lazy var posted = PeerBacklog(byteLimit: settings.backlogBytes) { [weak self, loop] in
+    private(set) lazy var posted = PeerBacklog(byteLimit: settings.backlogBytes, ledger: settings.policy.ledger) {
+        [weak self, loop] in
         loop.execute { [weak self] in self?.passOnHeldMessages() }
     }
     /// Threads that read and write databases.
@@ -203,7 +205,9 @@ final class TransportCore: @unchecked Sendable {
 
     func sendSnapshot(_ message: Message, _ database: BackendSnapshot) {
         let id = message.to
-        guard let peer = peers[id], !isStopped, senders.count < Self.senderLimit else {
+        guard let peer = peers[id], !isStopped,
+            senders.count < Self.senderLimit || !settings.policy.applies(.busyThreads)
+        else {
             return events.snapshotReported(id, false)
         }
         let metrics = settings.metrics
@@ -319,7 +323,7 @@ final class TransportCore: @unchecked Sendable {
                 channel.eventLoop.makeCompletedFuture {
                     guard let tls else { return try setUp(channel) }
                     try tls.secure(
-                        channel, secured: { [self] _ in try setUp(channel) },
+                        channel, enforces: settings.policy.enforces, secured: { [self] _ in try setUp(channel) },
                         refused: { [self] reason in rejected(channel, reason) })
                 }
             }
@@ -355,7 +359,9 @@ final class TransportCore: @unchecked Sendable {
     /// keep members out.
     func opened(_ connection: PeerServerConnection) -> Bool {
         guard !isStopped else { return false }
-        if served.count >= settings.connectionLimit || !descriptors.resize(to: served.count + 1) {
+        if served.count >= settings.connectionLimit || !descriptors.resize(to: served.count + 1),
+            settings.policy.applies(.fileDescriptors)
+        {
             let idle = served.values.filter(\.mayGo)
             guard let oldest = idle.min(by: { $0.lastRead < $1.lastRead }) else { return false }
             served[ObjectIdentifier(oldest)] = nil
@@ -431,7 +437,9 @@ final class TransportCore: @unchecked Sendable {
         }
         var dialer = dialer
         dialer.awaitsLookup = true
-        let pool = requests[url] ?? RequestPool(url, dialer: dialer, limit: max(1, settings.connectionLimit / 2))
+        let pool =
+            requests[url]
+            ?? RequestPool(url, dialer: dialer, limit: max(1, settings.connectionLimit / 2), settings.policy)
         requests[url] = pool
         var headers = HTTPHeaders(to: url)
         for (name, value) in request.headers { headers.add(name: name, value: value) }

@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdSockets
 import NIOCore
 import NIOPosix
@@ -27,7 +28,7 @@ import Testing
     }
 
     /// The turns in which a listener accepts what it may of the clients that wait for it.
-    private func turns(waiting: Int, limit: Int) async throws -> [Int] {
+    private func turns(waiting: Int, limit: Int, policy: LoadPolicy = LoadPolicy()) async throws -> [Int] {
         let (group, count) = (MultiThreadedEventLoopGroup.singleton, ConnectionCount())
         let (reports, report) = AsyncStream.makeStream(of: Int.self)
         let listener = try await ServerBootstrap(group: group)
@@ -36,7 +37,7 @@ import Testing
             .serverChannelOption(.maxMessagesPerRead, value: 1)
             .serverChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(AcceptLimit(count, limit: limit))
+                    try channel.pipeline.syncOperations.addHandler(AcceptLimit(count, limit: limit, policy))
                     try channel.pipeline.syncOperations.addHandler(Turns(report))
                 }
             }
@@ -49,7 +50,7 @@ import Testing
         var turns: [Int] = []
         for await accepted in reports {
             turns.append(accepted)
-            if turns.reduce(0, +) >= min(waiting, limit) { break }
+            if turns.reduce(0, +) >= min(waiting, policy.limit(limit, by: .fileDescriptors)) { break }
         }
         return turns
     }
@@ -59,8 +60,10 @@ import Testing
         #expect(found == [1, 2, 4, 8, 16, 29])
     }
 
-    @Test func noTurnPassesTheLimit() async throws {
-        let found = try await turns(waiting: 60, limit: 20)
-        #expect(found == [1, 2, 4, 8, 5])
+    /// Without the rule, clients take the descriptors that the member needs for its files.
+    @Test(arguments: [true, false]) func noTurnPassesTheLimit(isOn: Bool) async throws {
+        let policy = LoadPolicy(rules: LoadRules(without: isOn ? [] : [.fileDescriptors]))
+        let found = try await turns(waiting: 60, limit: 20, policy: policy)
+        #expect(found == (isOn ? [1, 2, 4, 8, 5] : [1, 2, 4, 8, 16, 29]))
     }
 }

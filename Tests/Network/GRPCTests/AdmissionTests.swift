@@ -101,6 +101,22 @@ import Testing
         try answerAll(flood)
     }
 
+    /// As with passwords, threads take the calls that have a place in their order.
+    @Test(arguments: [true, false]) func aFloodOfWorkForThreadsDelaysLittleButItself(isOn: Bool) throws {
+        let policy = Self.policy(.busyThreads, isOn: isOn)
+        let (places, queue) = (
+            SharedBudget(limit: 4, rule: .busyThreads, policy), Box<[(UInt8, SharedBudget.Claim)]>([])
+        )
+        let login = Method.unary { call, user in call.wait(for: 1, of: places) { queue.value.append((user[0], $0)) } }
+        let wires = try (0..<2).map { _ in try Wire(methods: ["/t.T/Login": login]) }
+        for (user, logins) in [100, 1].enumerated() {
+            for _ in 0..<logins { wires[user].client.unary("/t.T/Login", [UInt8(user)]) { _ in } }
+            try wires[user].run()
+        }
+        #expect(queue.value.firstIndex { $0.0 == 1 } == (isOn ? 2 : 100))
+        #expect(policy.ledger.times(.busyThreads) == (isOn ? 98 : 0))
+    }
+
     /// The window of a granted message opens at its prefix, in one step. A message that fits the first window needs none.
     @Test(arguments: [(100_000, []), (2_000_000, [2_000_005])] as [(UInt32, [UInt32])])
     func aQuietServerAddsNoRoundTrips(length: UInt32, updates: [UInt32]) throws {

@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdRPC
 import FoundationEssentials
 import Testing
@@ -27,8 +28,11 @@ import Testing
         }
     }
 
-    @Test func onlySoManyMayWait() {
-        let calls = WaitingCalls(limit: 3)
+    /// These calls have given back the memory of their requests, so nothing else bounds their tasks and watches.
+    @Test(arguments: [true, false]) func onlySoManyMayWait(isOn: Bool) {
+        let policy = LoadPolicy(rules: LoadRules(without: isOn ? [] : [.lastingCalls]))
+        let calls = WaitingCalls(limit: 3, policy: policy)
+        guard isOn else { return #expect((0..<2 * WaitingCalls.usualLimit).allSatisfy { _ in calls.enter() }) }
         #expect(
             [calls.enter(), calls.enter(), calls.enter(), calls.enter(), calls.enter()] == [
                 true, true, true, false, false,
@@ -36,6 +40,7 @@ import Testing
         calls.leave()
         #expect(calls.enter())
         #expect(!calls.enter())
+        #expect(policy.ledger.times(.lastingCalls) == 3)
     }
 
     @Test func errorsBecomeWhatEtcdSaysOfThem() {

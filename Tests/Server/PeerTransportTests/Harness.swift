@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdDisk
 import EtcdMetrics
 import EtcdPeerTransport
@@ -68,6 +69,7 @@ final class Node: Sendable {
         answer: @escaping @Sendable (PeerCall) -> Void = { $0.respond(PeerResponse(status: 404, text: "no\n")) },
         takes: Bool = true, backlogBytes: Int? = nil, connectionLimit: Int? = nil, readTimeout: Int64? = nil,
         writeTimeout: Int64? = nil, localAddress: String? = nil, electionMilliseconds: Int64 = 1000,
+        budget: (MemoryBudget, LoadRules)? = nil,
         reply: @escaping @Sendable ([Message]) -> [Message] = { _ in [] }
     ) async throws {
         self.id = id
@@ -84,6 +86,7 @@ final class Node: Sendable {
             memberID: id, clusterID: cluster, serverVersion: version,
             advertisedPeerURLs: ["http://127.0.0.1:\(boundPort)"], electionMilliseconds: electionMilliseconds,
             snapshots: SnapshotDirectory(disk: POSIXDisk(), path: directory), logger: logger, metrics: metrics)
+        if let (budget, rules) = budget { settings.limit(by: budget, rules) }
         if let connectionLimit { settings.connectionLimit = connectionLimit }
         if let backlogBytes { settings.backlogBytes = backlogBytes }
         settings.localAddress = localAddress

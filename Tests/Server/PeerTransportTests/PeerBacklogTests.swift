@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdRaftMessages
 import Synchronization
 import Testing
@@ -64,6 +65,28 @@ import Testing
             for part in untaken { part.taken() }
             if two.log.now.received.count(where: { $0.type == .append }) > appends.count { one.transport.send([end]) }
             return two.log.now.received.contains(end)
+        }
+        try await one.stop()
+        try await two.stop()
+    }
+
+    /// The owner of the second takes nothing, and the first sends as much as the whole budget.
+    @Test("What waits on both sides follows from the budget", arguments: [true, false])
+    func budget(isOn: Bool) async throws {
+        let budget = (MemoryBudget(bytes: MemoryBudget.smallest), LoadRules(without: isOn ? [] : [.peerQueue]))
+        let one = try await Node(1, writeTimeout: 3_600_000, budget: budget)
+        let two = try await Node(2, takes: false, budget: budget)
+        one.transport.setPeer(2, urls: [two.url])
+        two.transport.setPeer(1, urls: [one.url])
+        try await one.connected(to: two)
+        let count = budget.0.bytes >> 20
+        one.transport.send((0..<count).map { peerAppend(1, 2, behind: UInt64($0), bytes: 1 << 20) })
+        if isOn {
+            try await one.log.wait("the sender drops") { $0.unreachable.count >= count / 2 }
+            try await two.log.wait("the receiver is full") { _ in two.metrics.load.times(.peerQueue) > 0 }
+            #expect(one.metrics.load.times(.peerQueue) >= count / 2 && two.log.now.received.count <= 2)
+        } else {
+            try await two.log.wait("the receiver holds its whole budget") { $0.received.count == count }
         }
         try await one.stop()
         try await two.stop()

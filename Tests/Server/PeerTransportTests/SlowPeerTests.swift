@@ -67,7 +67,7 @@ import Testing
 
     @Test("A request to transfer leadership overtakes no proposal")
     func transferInOutbox() {
-        var outbox = Outbox(lifetime: .seconds(7))
+        var outbox = Outbox(lifetime: .seconds(7), byteLimit: .max)
         let sent = [proposal(0..<1, bytes: 1), Message(type: .transferLeader, to: 2, from: 1)]
         for message in sent { _ = outbox.add(message, now: .now()) }
         let taken = sent.compactMap { _ in outbox.takeControl() ?? outbox.takeBulk() }
@@ -110,7 +110,7 @@ import Testing
             [proposal(0..<1, bytes: 40_000), proposal(1..<2, bytes: 40_000)],
         ]
         for (sent, expected) in joined + apart.map({ (sent: $0, taken: $0) }) {
-            var (outbox, taken) = (Outbox(lifetime: .seconds(7)), [Message]())
+            var (outbox, taken) = (Outbox(lifetime: .seconds(7), byteLimit: .max), [Message]())
             for message in sent { _ = outbox.add(message, now: .now()) }
             while let message = outbox.takeControl() ?? outbox.takeBulk() { taken.append(message) }
             #expect(taken == expected)
@@ -119,7 +119,7 @@ import Testing
 
     @Test("The outbox gives up a message only when its client has")
     func outbox() {
-        var outbox = Outbox(lifetime: .seconds(7))
+        var outbox = Outbox(lifetime: .seconds(7), byteLimit: .max)
         let start = NIODeadline.now()
         let losses = [
             outbox.add(proposal(0..<5, bytes: 30_000), now: start),

@@ -12,6 +12,8 @@ import NIOPosix
 
 /// A running proxy. Client connections, member connections and all shared state live on one event loop.
 final class ProxyServer: Sendable {
+    static let budget = MemoryBudget(forProcessMemory: MemoryLimit.ofProcess)
+
     private let server: Server
     private let settings: ProxySettings
     private let logger: Logger
@@ -35,7 +37,7 @@ final class ProxyServer: Sendable {
         pages = ProxyPages(settings, upstream, metrics)
         registration = Registration(settings, upstream.etcd, logger)
         var configuration = Server.Configuration()
-        configuration.limit(by: MemoryBudget(forProcessMemory: MemoryLimit.ofProcess))
+        configuration.limit(by: Self.budget)
         let calls = PassedCalls(upstream, settings.limits, responses: configuration.responseMemory.budget)
         let keyspace = Keyspace(settings.namespace)
         let leased =

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdBudget
 import EtcdClient
 import EtcdMessages
 import EtcdRPC
@@ -9,8 +10,9 @@ import EtcdWireFormat
 final class WatchStream: StreamHandler, WatchClient {
     /// How many bytes may be buffered for the client before its watches are paused.
     private static let pendingLimit = 4 << 20
-    /// Beyond that, a stream takes as many responses as etcd's proxy buffers: a compaction cancels a paused watch.
-    private static let backlogLimit = (responses: 1_024, bytes: 256 << 20)
+    /// Beyond that, a stream takes as many responses as etcd's proxy buffers: a compaction cancels a paused watch. Their bytes
+    /// count in the memory for responses, of which one stream must leave most to others.
+    private static let backlogLimit = (responses: 1_024, bytes: ProxyServer.budget[.responses] / 4)
     /// The fragment size, for clients that accept fragments: gRPC clients' receive limit, less a margin.
     private static let fragmentBytes = 2 << 20
     /// Responses up to this size are batched into one write.

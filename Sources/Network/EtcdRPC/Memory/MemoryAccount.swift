@@ -1,4 +1,5 @@
 import EtcdBudget
+import EtcdTLS
 import Synchronization
 
 /// The rules that a server follows, and the ledger in which it notes what they do.
@@ -16,6 +17,17 @@ package struct LoadPolicy: Sendable {
         ledger.note(rule)
         return true
     }
+
+    /// The same for a connection that has met a `limit` of its TLS listener.
+    package func enforces(_ limit: TLSListener.Limit) -> Bool {
+        switch limit {
+        case .pendingHandshakes: applies(.fileDescriptors)
+        case .shareOfEventLoop: applies(.busyThreads)
+        }
+    }
+
+    /// A `limit` that only `rule` enforces; none if that is switched off.
+    package func limit(_ limit: Int, by rule: LoadRule) -> Int { rules.has(rule) ? limit : .max }
 }
 
 /// The sum of all that counts against one part of the memory budget.

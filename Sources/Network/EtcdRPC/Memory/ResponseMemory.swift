@@ -20,7 +20,7 @@ public final class ResponseMemory: Sendable {
     package let account: MemoryAccount
     let bodies: SharedBodies
     /// Admits whole responses to HTTP/1.1 GETs during an overflow, until they are read. Monitoring must work just then.
-    let overflowReserve = SharedBudget(limit: ResponseMemory.reserveBytes)
+    let overflowReserve: SharedBudget
     let evictor: Evictor
 
     /// A budget of `limit` bytes.
@@ -30,6 +30,7 @@ public final class ResponseMemory: Sendable {
         account = MemoryAccount(.responses, policy)
         budget = SharedBudget(limit: limit, in: account, rule: .responseMemory)
         bodies = SharedBodies(in: budget)
+        overflowReserve = SharedBudget(limit: Self.reserveBytes, rule: .responseOverflow, policy)
         evictor = Evictor(policy) { [account, budget] in
             account.used / 2 >= limit ? .overflow : budget.isWanted ? .waiting : .none
         }

@@ -14,18 +14,18 @@ package final class SharedBudget: Sendable {
     /// A copy of the budget's count, so that asking costs no lock.
     private let bytes = Atomic<Int>(0)
     private let account: MemoryAccount?
-    private let rule: LoadRule?
+    private let rule: LoadRule
+    private let ledger: LoadLedger
 
-    /// A budget of something other than a member's memory, such as threads.
-    package init(limit: Int) {
-        (self.limit, account, rule) = (limit, nil, nil)
-        state = Mutex(State(budget: ByteBudget(limit: limit)))
+    /// A budget whose limit is enforced by `rule`. Without an `account` it may count something else than bytes, such as threads.
+    package init(limit: Int, rule: LoadRule, _ policy: LoadPolicy, account: MemoryAccount? = nil) {
+        (self.limit, self.account, self.rule, ledger) = (limit, account, rule, policy.ledger)
+        state = Mutex(State(budget: ByteBudget(limit: policy.limit(limit, by: rule))))
     }
 
-    /// A budget whose bytes count in `account`, and whose limit is enforced by `rule`.
-    package init(limit: Int, in account: MemoryAccount, rule: LoadRule) {
-        (self.limit, self.account, self.rule) = (limit, account, rule)
-        state = Mutex(State(budget: ByteBudget(limit: account.policy.rules.has(rule) ? limit : .max)))
+    /// A budget whose bytes count in `account`.
+    package convenience init(limit: Int, in account: MemoryAccount, rule: LoadRule) {
+        self.init(limit: limit, rule: rule, account.policy, account: account)
     }
 
     /// What `bytes` count that cannot be split or made to wait. Half of the limit at most, so that they do not stop everybody else.
@@ -51,7 +51,7 @@ package final class SharedBudget: Sendable {
     var isWanted: Bool { state.withLock { $0.budget.waiting > 0 } }
 
     /// The limit has made a call wait, or has refused it.
-    func noteRule() { if let rule { account?.policy.ledger.note(rule) } }
+    func noteRule() { ledger.note(rule) }
 
     /// Counts `count` bytes if `allows` says so.
     func add(_ count: Int, for connection: UInt64, if allows: (ByteBudget) -> Bool) -> Bool {

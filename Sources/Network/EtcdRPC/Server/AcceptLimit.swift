@@ -1,3 +1,4 @@
+import EtcdBudget
 import EtcdSockets
 import NIOCore
 import Synchronization
@@ -17,15 +18,19 @@ final class AcceptLimit: ChannelDuplexHandler {
 
     private let count: ConnectionCount
     private let limit: Int
+    private let ledger: LoadLedger
+    /// Whether the last look found no room.
+    private var isFull = false
     private var isPaused = false
     /// In the last turn.
     private var accepted = 0
     /// For all but the first connection of the next turn, since other listeners may use up the room until then.
     private var reserved = 0
 
-    init(_ count: ConnectionCount, limit: Int) {
+    init(_ count: ConnectionCount, limit: Int, _ policy: LoadPolicy) {
         self.count = count
-        self.limit = limit
+        self.limit = policy.limit(limit, by: .fileDescriptors)
+        ledger = policy.ledger
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -45,6 +50,8 @@ final class AcceptLimit: ChannelDuplexHandler {
     func read(context: ChannelHandlerContext) {
         reserve(0)
         let room = limit - count.open.load(ordering: .relaxed)
+        if room <= 0, !isFull { ledger.note(.fileDescriptors) }
+        isFull = room <= 0
         if room > 0 {
             let wanted = min(max(1, 2 * accepted), Self.maximumInTurn, room)
             accepted = 0

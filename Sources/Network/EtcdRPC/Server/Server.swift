@@ -231,7 +231,9 @@ public final class Server: Sendable {
         let bootstrap = ServerBootstrap(group: group)
             .serverChannelOption(.backlog, value: configuration.backlog)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-            .pausingWhenExhausted { [accepted] in [AcceptLimit(accepted, limit: limit)] }
+            .pausingWhenExhausted { [accepted, policy = configuration.policy] in
+                [AcceptLimit(accepted, limit: limit, policy)]
+            }
             .childChannelInitializer { [self] channel in
                 channel.eventLoop.makeCompletedFuture { try setUp(channel, tls: tls, for: endpoint, plain: plain) }
             }
@@ -280,7 +282,7 @@ public final class Server: Sendable {
         }
         guard let tls else { return try welcome(endpoint, nil, false) }
         try tls.secure(
-            channel, secured: { try welcome(endpoint, $0.commonName, true) },
+            channel, enforces: configuration.policy.enforces, secured: { try welcome(endpoint, $0.commonName, true) },
             plain: plain.map { plain in { try welcome(plain, nil, false) } },
             refused: { [self] reason in observer.connectionRejected?(peer, reason) })
     }

@@ -1,6 +1,7 @@
 import Crypto
 import EtcdAPI
 import EtcdAuth
+import EtcdBudget
 import EtcdMachine
 import EtcdPassword
 import EtcdRPC
@@ -26,11 +27,12 @@ final class PasswordPool: Sendable {
     private let signing = JobQueue("etcd-tokens", threads: 1)
     private let cost: Int
     /// Counts passwords, not bytes. One connection gets half of it, which keeps the threads busy.
-    private let places = SharedBudget(limit: 2 * PasswordPool.threads)
+    private let places: SharedBudget
     private let key = SymmetricKey(size: .bits256)
     private let remembered = Mutex<[String: [UInt8]]>([:])
 
-    init(cost: Int) {
+    init(cost: Int, policy: LoadPolicy) {
+        places = SharedBudget(limit: 2 * Self.threads, rule: .busyThreads, policy)
         self.cost = Bcrypt.costs.contains(cost) ? cost : Bcrypt.defaultCost
     }
 

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdBudget
 import EtcdRPC
 import EtcdUsage
 import NIOCore
@@ -20,17 +21,21 @@ final class ActivitySampler: Sendable {
     private typealias Operation = (key: [UInt8], activity: Activity)
 
     private let authority: Authority
+    private let policy: LoadPolicy
     private let isSampling = Atomic(false)
     private let samples = Mutex(Samples())
 
-    init(authority: Authority) {
+    init(authority: Authority, policy: LoadPolicy) {
+        self.policy = policy
         self.authority = authority
     }
 
     /// Responds after the time that the request names. Call this on the call's event loop.
     func begin(_ call: UnaryCall, _ request: InspectionRequest) throws(EtcdError) {
         let id = try samples.withLock { samples throws(EtcdError) in
-            guard samples.running.count < Self.maximumSamples else { throw .tooManyRequests }
+            guard samples.running.count < Self.maximumSamples || !policy.applies(.lastingCalls) else {
+                throw .tooManyRequests
+            }
             samples.nextID += 1
             samples.running[samples.nextID] = (request.grouping, ActivitySample())
             isSampling.store(true, ordering: .relaxed)

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdBackend
+import EtcdBudget
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdMetrics
@@ -18,13 +19,14 @@ final class MaintenanceService: Sendable {
     private let quota: Int64
     private let requestLimit: Int
     private let notice: ServingNotice
-    private let runningSnapshots = SharedBudget(limit: SnapshotHandler.runningLimit)
+    private let runningSnapshots: SharedBudget
     private let metrics: MemberMetrics
 
     init(
         batchers: RequestBatchers, member: MemberThread, status: MemberStatus, hashes: HashStore,
-        quota: Int64, requestLimit: Int, metrics: MemberMetrics, notice: ServingNotice
+        quota: Int64, requestLimit: Int, metrics: MemberMetrics, notice: ServingNotice, policy: LoadPolicy
     ) {
+        runningSnapshots = SharedBudget(limit: SnapshotHandler.runningLimit, rule: .busyThreads, policy)
         self.metrics = metrics
         self.notice = notice
         self.batchers = batchers

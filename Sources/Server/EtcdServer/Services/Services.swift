@@ -43,6 +43,7 @@ struct Services {
         notice = ServingNotice(
             health, saysDefragmentation: needs.configuration.features.isOn("StopGRPCServiceOnDefrag"),
             logger: needs.logger)
+        let policy = needs.large.memory.account.policy
         let requestLimit = needs.configuration.maxRequestBytes
         let keyValues = KeyValueService(
             batchers: needs.batchers, member: needs.member, status: needs.status, publisher: needs.publisher,
@@ -55,9 +56,9 @@ struct Services {
         let maintenance = MaintenanceService(
             batchers: needs.batchers, member: needs.member, status: needs.status,
             hashes: needs.hashes, quota: needs.configuration.quotaBackendBytes, requestLimit: requestLimit,
-            metrics: needs.observation.metrics, notice: notice)
-        waiting = WaitingCalls { [authority = needs.batchers.authority] in authority.isEnabled }
-        let sampler = ActivitySampler(authority: needs.batchers.authority)
+            metrics: needs.observation.metrics, notice: notice, policy: policy)
+        waiting = WaitingCalls(policy: policy) { [authority = needs.batchers.authority] in authority.isEnabled }
+        let sampler = ActivitySampler(authority: needs.batchers.authority, policy: policy)
         let inspection = InspectionService(
             batchers: needs.batchers, large: needs.large, sampler: sampler, backup: needs.backup)
         let tables = [

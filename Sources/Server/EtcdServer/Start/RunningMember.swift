@@ -147,7 +147,7 @@ final class RunningMember: @unchecked Sendable {
         group = shared ?? configuration.makeEventLoops()
         ownsGroup = shared == nil
         loopDescriptors.resize(to: DescriptorBudget.perEventLoop * (Array(group.makeIterator()).count + 1))
-        pools = ThreadPools(bcryptCost: configuration.auth.bcryptCost)
+        pools = ThreadPools(configuration, ledger: prepared.observation.metrics.load)
         audit = prepared.audit
         let (observation, metrics) = (prepared.observation, prepared.observation.metrics)
         let status = MemberStatus(

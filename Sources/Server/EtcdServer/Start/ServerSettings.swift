@@ -48,6 +48,7 @@ extension PeerTransport.Settings {
     func following(_ configuration: MemberConfiguration, compression: ChunkCompression? = nil) -> Self {
         var settings = self
         settings.compression = compression
+        settings.limit(by: configuration.memoryBudget, configuration.loadRules)
         settings.checkDatabase = { [disk = snapshots.disk] in try SentDatabase.check($0, index: $1, on: disk) }
         settings.connectionLimit = DescriptorBudget.ofProcess.peers
         settings.readTimeout = configuration.peerTimeouts.readMilliseconds

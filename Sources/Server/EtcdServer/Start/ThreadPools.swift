@@ -1,4 +1,7 @@
+import EtcdBudget
+import EtcdConfiguration
 import EtcdMachine
+import EtcdRPC
 import EtcdThreads
 import NIOCore
 import NIOPosix
@@ -17,8 +20,9 @@ struct ThreadPools {
     let hashers = NIOThreadPool(numberOfThreads: 1)
     let passwords: PasswordPool
 
-    init(bcryptCost: Int) {
-        passwords = PasswordPool(cost: bcryptCost)
+    init(_ configuration: MemberConfiguration, ledger: LoadLedger) {
+        passwords = PasswordPool(
+            cost: configuration.auth.bcryptCost, policy: LoadPolicy(rules: configuration.loadRules, ledger: ledger))
         for pool in [readers, diskReaders, hashers] { pool.start() }
     }
 
