@@ -1,4 +1,6 @@
+import CEtcdNGHTTP2
 import EtcdBudget
+import NIOCore
 import Testing
 
 @testable import EtcdRPC
@@ -95,9 +97,8 @@ import Testing
     }
 
     /// Wrong requests that the server resets cost what resets of the client's own do.
-    @Test(arguments: [true, false]) func makingTheServerResetEndsTheConnection(isOn: Bool) throws {
+    @Test func makingTheServerResetEndsTheConnection() throws {
         let client = try RawClient(methods: Self.methods) {
-            $0.policy = LoadPolicy(rules: LoadRules(without: isOn ? [] : [.brokenStreams]))
             $0.resetBurst = 10
             $0.resetsPerSecond = 1
         }
@@ -106,9 +107,27 @@ import Testing
             #expect(client.channel.isActive)
             try client.write(Frame.headers([(":method", "POST")], stream: UInt32(2 * index + 1)))
         }
-        guard isOn else { return #expect(client.channel.isActive, "it can keep the event loop busy without end") }
         #expect(try client.frames(.goAway).first?.code == Self.enhanceYourCalm)
         #expect(!client.channel.isActive)
+    }
+
+    /// Each SETTINGS frame makes the event loop adjust the window of every open stream, while all other clients of that loop wait.
+    /// With 100,000 streams, the one read of this test would be 90 million adjustments.
+    @Test(arguments: [true, false]) func oneReadOfSettingsCannotHoldUpTheEventLoop(isOn: Bool) throws {
+        let (streams, frames): (UInt32, UInt32) = (1_000, 900)
+        let client = try RawClient(methods: Self.methods) {
+            $0.policy = LoadPolicy(rules: LoadRules(without: isOn ? [] : [.brokenStreams]))
+            $0.resetBurst /= 100
+        }
+        try client.open()
+        try client.write((0..<streams).flatMap { Frame.call("/t.T/Echo", stream: 2 * $0 + 1).bytes })
+        _ = try client.readFrames()
+        let session = try #require(client.connection?.sessionIfOpen)
+        // Each frame names its own number as the window, so the last one that was applied tells how many were.
+        let settings = (1...frames).flatMap { Frame(.settings, [0, 4] + Frame.word($0)).bytes }
+        client.channel.pipeline.fireChannelRead(ByteBuffer(bytes: settings))
+        let applied = nghttp2_session_get_remote_settings(session.raw, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE)
+        #expect(applied * streams == (isOn ? 51_000 : 900_000))
     }
 
     @Test func largeHeadsAreReadInSmallPieces() throws {
