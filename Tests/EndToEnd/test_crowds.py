@@ -1,5 +1,6 @@
 """Crowds of callers that etcd serves: none of them is refused, however their requests or responses add up."""
 
+import signal
 import socket
 import sys
 from collections import Counter
@@ -9,7 +10,7 @@ import pytest
 
 from harness import metrics
 from harness.api import Client, api
-from harness.waiting import wait_until
+from harness.waiting import halt, wait_until
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Benchmarks"))
 
@@ -54,10 +55,10 @@ def test_five_thousand_puts_wait_for_a_quorum_in_the_memory_of_a_small_member(cl
     def started() -> float:
         return metrics.scrape(f"http://{leader.endpoint}")["grpc_server_started_total"].value(grpc_method="Put")
 
-    follower.pause()
+    halt(follower.process.pid)
     calls = [call for client in clients for call in at_once(client, "KV.Put", [{"key": b"k", "value": bytes(size)}] * (5000 // connections))]
     wait_until(lambda: started() == 5000, "all puts to arrive")
-    follower.resume()
+    follower.process.send_signal(signal.SIGCONT)
     assert outcomes(calls) == {"OK": 5000}
     for client in clients:
         client.close()
