@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import settings
+from harness import metrics, settings
 from harness.api import Client, Failure
 from harness.auth import READ, READWRITE, WRITE, User, UserCalls, compare, log_in, permission, set_up
 from harness.etcdctl import Session
@@ -434,6 +434,7 @@ def test_a_flood_of_logins(member_with):
     assert {call.details() for call in ended("INVALID_ARGUMENT")} == {refusal}
     assert log_in(member.endpoint, "bob", "wrong").details == refusal
     assert not ended("RESOURCE_EXHAUSTED") and not all(call.done() for call in pending)
+    assert metrics.scrape(f"http://{member.endpoint}")["swift_etcd_load_rule_applications_total"].value(rule="busy-threads")
     for call in pending:
         call.cancel()
     client.close()

@@ -10,6 +10,7 @@ import pytest
 
 from harness import metrics
 from harness.api import Client, api
+from harness.cluster import GO, OURS
 from harness.waiting import halt, wait_until
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Benchmarks"))
@@ -45,10 +46,10 @@ def test_large_puts_wait_beside_a_client_that_sends_nothing(member_with):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize(("size", "connections"), [(8_000, 1), (40_000, 1), (40_000, 100)])
-def test_five_thousand_puts_wait_for_a_quorum_in_the_memory_of_a_small_member(cluster_with, size, connections):
+@pytest.mark.parametrize(("kind", "size", "connections"), [(GO, 40_000, 1), (OURS, 8_000, 1), (OURS, 40_000, 1), (OURS, 40_000, 100)])
+def test_five_thousand_puts_wait_for_a_quorum_in_the_memory_of_a_small_member(cluster_with, kind, size, connections):
     # No write times out meanwhile.
-    cluster = cluster_with("ours", "ours", election_timeout=10_000, memory_budget_bytes=256 << 20)
+    cluster = cluster_with(kind, kind, election_timeout=10_000, **({"memory_budget_bytes": 256 << 20} if kind == OURS else {}))
     leader, follower = cluster.leader(), cluster.followers()[0]
     clients = [Client(leader.endpoint) for _ in range(connections)]
 
@@ -58,8 +59,11 @@ def test_five_thousand_puts_wait_for_a_quorum_in_the_memory_of_a_small_member(cl
     halt(follower.process.pid)
     calls = [call for client in clients for call in at_once(client, "KV.Put", [{"key": b"k", "value": bytes(size)}] * (5000 // connections))]
     wait_until(lambda: started() == 5000, "all puts to arrive")
+    private = leader.status_file("RssAnon") >> 10
+    print(f"{private} MiB are private while they wait")
     follower.process.send_signal(signal.SIGCONT)
     assert outcomes(calls) == {"OK": 5000}
+    assert kind == GO or private <= 256
     for client in clients:
         client.close()
 

@@ -69,8 +69,10 @@ def test_the_budget_and_every_rule_show_from_the_start(member_with):
 
 
 @pytest.mark.soak
-def test_frozen_watchers_cost_one_that_pauses_no_events(member_with):
-    member = member_with(None, f"--memory-budget-bytes={512 << 20}", "--warning-unary-request-duration=1ns").start()
+@pytest.mark.parametrize("is_ours", (True, False))
+def test_frozen_watchers_cost_one_that_pauses_no_events(member_with, is_ours):
+    flags = (f"--memory-budget-bytes={512 << 20}", "--warning-unary-request-duration=1ns")
+    member = (member_with(None, *flags) if is_ours else member_with(settings.GENUINE)).start()
     writer, reader = Client(member.endpoint), Client(member.endpoint)
     with contextlib.ExitStack() as connections:
         for number in range(4):
@@ -78,21 +80,24 @@ def test_frozen_watchers_cost_one_that_pauses_no_events(member_with):
         wait_until(lambda: watchers(member) == 4, "the frozen watchers")
         puts = [{"key": b"frozen/%d" % (number % 4), "value": MEGABYTE} for number in range(48)]
         assert outcomes(at_once(writer, "KV.Put", puts)) == {"OK": 48}
-        wait_until(lambda: by_label(member, "memory_used_bytes")["events"] >= 24 << 20, "their events to fill the memory")
+        if is_ours:
+            wait_until(lambda: by_label(member, "memory_used_bytes")["events"] >= 24 << 20, "their events to fill the memory")
         responses = reader.method("Watch.Watch")(iter([api().messages.WatchRequest(create_request={"key": b"k"})]), timeout=60)
         assert next(responses).created
         revisions = [writer.call("KV.Put", key=b"k", value=MEGABYTE).header.revision for _ in range(20)]
         writer.call("KV.Compact", revision=revisions[-1])
-        wait_until(lambda: by_label(member, "load_rule_applications_total")["stalled-watcher"], "a frozen one to be evicted")
+        if is_ours:
+            wait_until(lambda: by_label(member, "load_rule_applications_total")["stalled-watcher"], "a frozen one to be evicted")
         seen = []
         while len(seen) < len(revisions):
             response = next(responses)
             assert not response.canceled
             seen += [event.kv.mod_revision for event in response.events]
         assert seen == revisions
-    wait_until(lambda: by_label(member, "memory_used_bytes")["events"] == 0, "the memory to be free")
-    lines = [json.loads(line) for line in member.log().splitlines() if "load-rules" in line]
-    assert any("lagging-watcher" in line["load-rules"].split(",") for line in lines)
+    if is_ours:
+        wait_until(lambda: by_label(member, "memory_used_bytes")["events"] == 0, "the memory to be free")
+        lines = [json.loads(line) for line in member.log().splitlines() if "load-rules" in line]
+        assert any("lagging-watcher" in line["load-rules"].split(",") for line in lines)
     writer.close()
     reader.close()
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import settings
+from harness import metrics, settings
 from harness.api import Client, Failure
 from harness.certificates import Authority
 from harness.member import Member
@@ -222,3 +222,4 @@ def test_clients_beyond_the_descriptors_wait_for_their_turn(member_with):
         with client, client.makefile("rb") as response:
             client.sendall(b"GET /version HTTP/1.0\r\n\r\n")
             assert b" 200 " in response.readline()
+    assert metrics.scrape(f"http://{member.endpoint}")["swift_etcd_load_rule_applications_total"].value(rule="file-descriptors")
