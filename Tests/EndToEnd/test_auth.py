@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import metrics, settings
+from harness import metrics
 from harness.api import Client, Failure
 from harness.auth import READ, READWRITE, WRITE, User, UserCalls, compare, log_in, permission, set_up
 from harness.etcdctl import Session

@@ -46,7 +46,8 @@ def test_large_puts_wait_beside_a_client_that_sends_nothing(member_with):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize(("kind", "size", "connections"), [(GO, 40_000, 1), (OURS, 8_000, 1), (OURS, 40_000, 1), (OURS, 40_000, 100)])
+@pytest.mark.parametrize(
+    ("kind", "size", "connections"), [(GO, 40_000, 1), (OURS, 8_000, 1), (OURS, 40_000, 1), (OURS, 40_000, 100)])
 def test_five_thousand_puts_wait_for_a_quorum_in_the_memory_of_a_small_member(cluster_with, kind, size, connections):
     # No write times out meanwhile.
     cluster = cluster_with(kind, kind, election_timeout=10_000, **({"memory_budget_bytes": 256 << 20} if kind == OURS else {}))
@@ -57,7 +58,8 @@ def test_five_thousand_puts_wait_for_a_quorum_in_the_memory_of_a_small_member(cl
         return metrics.scrape(f"http://{leader.endpoint}")["grpc_server_started_total"].value(grpc_method="Put")
 
     halt(follower.process.pid)
-    calls = [call for client in clients for call in at_once(client, "KV.Put", [{"key": b"k", "value": bytes(size)}] * (5000 // connections))]
+    puts = [{"key": b"k", "value": bytes(size)}] * (5000 // connections)
+    calls = [call for client in clients for call in at_once(client, "KV.Put", puts)]
     wait_until(lambda: started() == 5000, "all puts to arrive")
     private = leader.status_file("RssAnon") >> 10
     print(f"{private} MiB are private while they wait")

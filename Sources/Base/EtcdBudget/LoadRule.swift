@@ -52,7 +52,7 @@ package enum LoadRule: String, CaseIterable, Sendable {
             )
         case .requestOverflow:
             (
-                "What clients have sent unasked fills the rest of the memory for requests. With a budget of 256 MiB or more, that takes over 5,000 calls.",
+                "What clients have sent unasked fills the rest of the memory for requests. With a budget of 256 MiB or more, 5,000 unary gRPC calls fit.",
                 "Requests get `too many requests` or status 503, first those of the connections that hold most. Each connection may still hold 16 KiB."
             )
         case .responseMemory:
