@@ -188,18 +188,26 @@ let memberTargets = group(
             "EtcdConfiguration",
             ["CEtcdYAML", "EtcdBudget", "EtcdFlags", "EtcdGoText", "EtcdInvariants", "EtcdMembership"]),
         library("EtcdPassword", ["CEtcdCrypt", "EtcdInvariants"]),
-        library("EtcdAuth", ["EtcdAPI", "EtcdBackend", "EtcdBolt", "EtcdWireFormat"]),
+        library("EtcdAuth", ["EtcdAPI", "EtcdWireFormat"]),
+        library("EtcdLineage", ["EtcdChecksum", "EtcdInvariants", "EtcdRaftMessages", "EtcdWireFormat"]),
+        library(
+            "EtcdConsensus",
+            [
+                "EtcdAPI", "EtcdAuth", "EtcdBudget", "EtcdChecksum", "EtcdInvariants", "EtcdLease", "EtcdLineage",
+                "EtcdMembership", "EtcdRaft", "EtcdRaftMessages", "EtcdWireFormat", "EtcdWriteAheadLog", protobuf,
+            ]),
         library(
             "EtcdApplier",
             [
-                "EtcdGoText", "EtcdUsage",
+                "EtcdBolt", "EtcdGoText", "EtcdUsage",
                 "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC",
                 "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", protobuf,
             ]),
         library(
             "EtcdDataDirectory",
             [
-                "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdConfiguration", "EtcdDisk",
+                "EtcdLineage", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdChecksum",
+                "EtcdConfiguration", "EtcdDisk",
                 "EtcdAPI", "EtcdGoText", "EtcdInvariants", "EtcdLease", "EtcdMessages",
                 "EtcdMembership", "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat",
                 "EtcdWriteAheadLog", crypto,
@@ -207,7 +215,8 @@ let memberTargets = group(
         library(
             "EtcdRepair",
             [
-                "EtcdBackend", "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory", "EtcdInvariants",
+                "EtcdLineage", "EtcdBackend", "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory",
+                "EtcdInvariants",
                 "EtcdMembership",
                 "EtcdMVCC",
                 "EtcdRaftMessages", "EtcdWireFormat",
@@ -215,21 +224,23 @@ let memberTargets = group(
         library(
             "EtcdAutopilot",
             [
-                "EtcdApplier", "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdInvariants",
+                "EtcdLineage", "EtcdApplier", "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk",
+                "EtcdInvariants",
                 "EtcdWireFormat",
             ]),
         library("EtcdSnapshotTransfer", ["EtcdBackend", "EtcdWriteAheadLog", crypto]),
         library(
             "EtcdBackup",
             [
-                "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdConfiguration",
+                "EtcdLineage", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdChecksum",
+                "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdGoText", "EtcdInvariants", "EtcdLease", "EtcdMembership",
                 "EtcdAPI", "EtcdMVCC", "EtcdObjectStore", "EtcdPassword", "EtcdRaftMessages", "EtcdWireFormat", crypto,
             ]),
         library(
             "EtcdMemberCore",
             [
-                "EtcdAutopilot", "EtcdBackup", "EtcdBolt", "EtcdBudget", "EtcdRepair",
+                "EtcdConsensus", "EtcdLineage", "EtcdAutopilot", "EtcdBackup", "EtcdBolt", "EtcdBudget", "EtcdRepair",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDataDirectory",
                 "EtcdChecksum",
                 "EtcdDisk", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdRaft",
@@ -239,8 +250,13 @@ let memberTargets = group(
     tests: [
         tests(
             "AutopilotTests",
-            ["EtcdApplier", "EtcdAutopilot", "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdRaftMessages"]),
-        tests("BackupTests", ["EtcdBackup", "EtcdDataDirectory", "EtcdDisk", "EtcdObjectStore", "EtcdRaftMessages"]),
+            [
+                "EtcdLineage", "EtcdApplier", "EtcdAutopilot", "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk",
+                "EtcdRaftMessages",
+            ]),
+        tests(
+            "BackupTests",
+            ["EtcdLineage", "EtcdBackup", "EtcdDataDirectory", "EtcdDisk", "EtcdObjectStore", "EtcdRaftMessages"]),
         tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat", "TestSupport"]),
         tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2", "TestSupport"]),
         tests("ConfigurationTests", ["EtcdBudget", "EtcdConfiguration", "EtcdFlags", "EtcdGoText"]),
@@ -255,7 +271,8 @@ let memberTargets = group(
         tests(
             "MemberTests",
             [
-                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdBudget", "EtcdConfiguration",
+                "EtcdConsensus", "EtcdLineage", "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt",
+                "EtcdBudget", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMVCC",
                 "EtcdRaft", "EtcdRaftMessages", "EtcdRepair", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat",
                 "EtcdWriteAheadLog",
@@ -264,7 +281,8 @@ let memberTargets = group(
         tests(
             "RepairTests",
             [
-                "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages",
+                "EtcdConsensus", "EtcdLineage", "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdMVCC",
+                "EtcdRaft", "EtcdRaftMessages",
                 "EtcdRepair", "TestSupport",
             ]),
         tests(
@@ -272,7 +290,9 @@ let memberTargets = group(
             ["EtcdBackend", "EtcdDisk", "EtcdSnapshotTransfer", "EtcdWriteAheadLog", "EtcdZstd", "TestSupport"]),
         tests("LeaseTests", ["EtcdLease", "EtcdWireFormat", "TestSupport"]),
         tests("PasswordTests", ["EtcdPassword"]),
-        tests("AuthTests", ["EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdWireFormat", "TestSupport"]),
+        tests(
+            "AuthTests",
+            ["EtcdApplier", "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdWireFormat", "TestSupport"]),
         tests("WatchTests", ["EtcdBudget", "EtcdWatch", "EtcdWireFormat", "TestSupport"]),
     ])
 
@@ -419,7 +439,7 @@ let serverTargets = group(
         library(
             "EtcdServer",
             [
-                "EtcdAutopilot", "EtcdBudget", "EtcdRepair", "EtcdSnapshotTransfer",
+                "EtcdConsensus", "EtcdLineage", "EtcdAutopilot", "EtcdBudget", "EtcdRepair", "EtcdSnapshotTransfer",
                 "EtcdEventLoops", "EtcdMachine", "EtcdUsage",
                 "EtcdBackup", "EtcdObjectStore",
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
@@ -445,7 +465,8 @@ let serverTargets = group(
         tests(
             "EtcdServerTests",
             [
-                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk", "EtcdFlags",
+                "EtcdConsensus", "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk",
+                "EtcdFlags",
                 "EtcdBudget",
                 "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC", "EtcdPeerTransport", "EtcdRPC",
                 "EtcdServer", "EtcdThreads", "EtcdTLS", "EtcdWatch", "EtcdWriteAheadLog", log, nioEmbedded,
@@ -561,7 +582,8 @@ let toolTargets = place(
         library(
             "Simulation",
             [
-                "EtcdAutopilot", "EtcdBudget", "EtcdRepair", "EtcdSnapshotTransfer", "EtcdZstd",
+                "EtcdConsensus", "EtcdLineage", "EtcdAutopilot", "EtcdBudget", "EtcdRepair", "EtcdSnapshotTransfer",
+                "EtcdZstd",
                 "EtcdBackup", "EtcdObjectStore", "EtcdResponseCache", "EtcdUsage",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",

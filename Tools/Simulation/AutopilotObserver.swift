@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdAutopilot
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdRaftMessages
 
@@ -44,7 +45,7 @@ extension MemberProcess {
     func followAutopilot(_ orders: MemberLoop.Orders) {
         if core.hasAppliedInTerm, autopilot.ticks.last?.term != core.term {
             let connected = Set(world.machines.filter { $0.process != nil && $0 !== machine }.map(\.memberID))
-            autopilot.ticks.append((core.term, 0, now - core.followedSince, connected))
+            autopilot.ticks.append((core.term, 0, now - consensus.followedSince, connected))
         }
         if orders.hasTicked { for index in autopilot.ticks.indices { autopilot.ticks[index].count += 1 } }
         for note in orders.notes {
@@ -113,13 +114,15 @@ extension MemberProcess {
     // MARK: Failovers
 
     /// Notes the requests that leave for a leader, or for this leader's log.
-    func noteHanded(_ dispatch: MemberLoop.Dispatch) {
+    func noteHanded(_ orders: ConsensusLoop.Orders) {
         // A leader that hands over is not lost: it passes its requests on.
-        if core.isTransferTerm { autopilot.handed = autopilot.handed.mapValues { _ in (core.term, core.leader) } }
-        for index in dispatch.messages.indices where dispatch.messages[index].type == .propose {
-            noteHanded(dispatch.messages[index].entries)
+        if consensus.isTransferTerm {
+            autopilot.handed = autopilot.handed.mapValues { _ in (consensus.term, consensus.leader) }
         }
-        if core.isLeader { for index in dispatch.appends.indices { noteHanded(dispatch.appends[index].entries) } }
+        for index in orders.messages.indices where orders.messages[index].type == .propose {
+            noteHanded(orders.messages[index].entries)
+        }
+        if consensus.isLeader { for index in orders.appends.indices { noteHanded(orders.appends[index].entries) } }
     }
 
     private func noteHanded(_ entries: [Entry]) {
@@ -128,8 +131,8 @@ extension MemberProcess {
                 // A compaction may be waited for without a limit.
                 guard let request = try? RaftRequestView(bytes), request.kind != .compaction else { return }
                 // One that a former leader passes back is still with that leader, for all that its proposer knows.
-                if autopilot.handed[request.id] == nil || !core.isLeader {
-                    autopilot.handed[request.id] = (core.term, core.leader)
+                if autopilot.handed[request.id] == nil || !consensus.isLeader {
+                    autopilot.handed[request.id] = (consensus.term, consensus.leader)
                 }
             }
         }

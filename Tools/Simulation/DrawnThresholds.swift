@@ -1,6 +1,7 @@
 import EtcdApplier
 import EtcdAutopilot
 import EtcdBudget
+import EtcdConsensus
 import EtcdMemberCore
 
 /// The thresholds of one run of a member. Each is as it ships, or so small that a store of a hundred keys crosses it.
@@ -10,6 +11,7 @@ struct DrawnThresholds {
 
     var member = MemberThresholds()
     var pace = MemberLoop.Pace()
+    var raftPace = ConsensusLoop.Pace()
     var scrub = Scrub.Pace()
     /// Small in any case, so that a short run moves through several.
     var segmentSize: Int
@@ -46,10 +48,10 @@ struct DrawnThresholds {
         // Far more often than the server, so that a short run removes files.
         pace.purge = random.pick([500, 3_000])
         pace.autoCompactionCheck = random.pick([300, 2_000])
-        draw(&pace.steadyBatches, [0, 1])
+        draw(&raftPace.steadyBatches, [0, 1])
         draw(&pace.comparisonPause, [300, 800])
         pace.autopilot = AutopilotPace(&random)
-        pace.failoverGrace = random.pick([0, 100, pace.failoverGrace])
+        raftPace.failoverGrace = random.pick([0, 100, raftPace.failoverGrace])
         segmentSize = random.pick([4, 16, 16, 64]) * 1024
     }
 

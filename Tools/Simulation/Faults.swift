@@ -155,7 +155,7 @@ final class Faults {
     }
 
     private var leading: SimulatedMachine? {
-        world.machines.first { $0.process?.core.isLeader ?? false }
+        world.machines.first { $0.process?.consensus.isLeader ?? false }
     }
 
     private func stop(_ machine: SimulatedMachine, _ how: (SimulatedMachine) -> Void) {

@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 
 /// Asks one member for more voters at once than the quorum can bear, and starts none. The strict check must refuse the last.

@@ -217,12 +217,12 @@ final class Injuries {
         world.simulator.after(3_000_000) { [self] in
             let processes = world.members.compactMap(\.process)
             // A dispute outlasts an election, so an operator who comes during one looks again.
-            guard world.isHealed, let leader = processes.first(where: \.core.isLeader) else {
+            guard world.isHealed, let leader = processes.first(where: \.consensus.isLeader) else {
                 return callOperator(if: isNeeded)
             }
             // Without those that need a snapshot, the leader may have no quorum.
             guard isNeeded(),
-                processes.contains(where: { $0.core.appliedIndex + 1 < leader.core.firstAvailableIndex })
+                processes.contains(where: { $0.core.appliedIndex + 1 < leader.consensus.firstAvailableIndex })
             else { return }
             // It may have been outvoted on older revisions, which does not show that the leader is right.
             let withdrawn = world.members.first {

@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 
 /// The `LeaseKeepAlive` streams of one process, each of which carries several leases.
@@ -32,7 +33,7 @@ final class KeepAliveStreams {
         if cancels {
             lastCancelled -= 1
             send(lastCancelled, reply)
-            process?.send(.loop(.keepAliveEnded(lastCancelled)))
+            process?.tellRaft(.keepAliveEnded(lastCancelled))
             return
         }
         let stream = Int(abs(lease)) % (process?.world.progress?.keepAliveStreams ?? Self.usualCount)
@@ -59,7 +60,7 @@ final class KeepAliveStreams {
             // An error ends a stream, and its clients open the next.
             if case .failure = response, request.id == streams[stream].id {
                 streams[stream].id += 1
-                process?.send(.loop(.keepAliveEnded(request.id)))
+                process?.tellRaft(.keepAliveEnded(request.id))
             }
             request.reply(response)
         }

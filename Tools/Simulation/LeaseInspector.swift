@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdAuth
+import EtcdConsensus
 import EtcdMemberCore
 
 /// A client that asks any member how much time the others' leases have left, and for their keys.

@@ -31,7 +31,7 @@ final class LeaseTrial: SimulatedClient {
     private func moveLeader() {
         guard let leader = world.leader, world.members.count > 1 else { return }
         let target = random.pick(world.members.filter { $0.memberID != leader.machine.memberID })
-        leader.send(.perform { $0.loop.moveLeader(to: target.memberID) { _ in } })
+        leader.ask({ .moveLeader(to: target.memberID, $0) }) { _ in }
     }
 
     private func watch(granted: Int64, _ leaders: Int) {

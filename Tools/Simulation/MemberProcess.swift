@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdApplier
 import EtcdAuth
 import EtcdBackend
+import EtcdConsensus
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMemberCore
@@ -9,7 +10,7 @@ import EtcdMembership
 import EtcdRaftMessages
 import EtcdWriteAheadLog
 
-/// One run of a member: its ``MemberLoop``, the one that the server runs, and what the server's threads carry out for it.
+/// One run of a member: the two loops that the server runs, and what the server's threads carry out for them.
 ///
 /// What takes time there takes simulated time here, and what one thread tells another arrives a little later.
 final class MemberProcess {
@@ -27,6 +28,9 @@ final class MemberProcess {
     let opened: OpenedMember
     let loop: MemberLoop
     var core: MemberCore { loop.core }
+    let raftLoop: ConsensusLoop
+    var consensus: Consensus { raftLoop.core }
+    var raftWork = RaftWork()
     var paths: MemberPaths { opened.paths }
     private(set) var isAlive = true
     private(set) var isReady = false
@@ -34,7 +38,7 @@ final class MemberProcess {
     /// In microseconds of the simulator.
     let startedAt: Int64
     private(set) var pausedUntil: Int64 = 0
-    let store = SlowStore()
+    var store = SlowStore()
     var mailbox: [Event] = []
     private var wakesAt: Int64?
     private var requestIDs: RequestIDs
@@ -96,6 +100,9 @@ final class MemberProcess {
         let readsAll = machine.disk.faults.failing == nil && machine.disk.faults.powerLoss == nil
         opened = try OpenedMember.open(machine.configuration, surroundings, joining: world.joining(machine))
         loop = MemberLoop(opened.core, machine.configuration, now: machine.clock, pace: thresholds.pace)
+        raftLoop = ConsensusLoop(
+            opened.consensus, advancesFirstElection: machine.configuration.advancesFirstElection, now: machine.clock,
+            pace: thresholds.raftPace)
         requestIDs = RequestIDs(memberID: opened.memberID, startedAt: unixMilliseconds, series: .clients)
         backendWork = BackendQueue(
             work: BackendWork(
@@ -122,7 +129,10 @@ final class MemberProcess {
     }
 
     /// Ends a pause, or a wait for the store.
-    func resume() { (pausedUntil, store.blocksUntil) = (0, 0) }
+    func resume() {
+        (pausedUntil, store.blocksUntil) = (0, 0)
+        wake(at: simulator.now + 1)
+    }
 
     /// Runs `body` in this process after `delay` microseconds, later when it is paused then, never when it has ended.
     func later(_ delay: Int64, _ body: @escaping () -> Void) {
@@ -191,8 +201,8 @@ final class MemberProcess {
             prefetch(kind, request, reply: reply) { [unowned self] reply in
                 let ticket = nextTicket()
                 calls[ticket] = WaitingCall(id: id, reply: reply)
-                let proposal = MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket)
-                send(.loop(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0))))
+                let proposal = ConsensusLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket)
+                tellRaft(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0)))
             }
         }
         return id
@@ -203,7 +213,7 @@ final class MemberProcess {
         if core.readsAtOnce { return confirmed(nil) }
         let ticket = nextTicket()
         reads[ticket] = confirmed
-        send(.loop(.reads(.init(origin: 0, ticket: ticket, count: 1, arrival: 0))))
+        tellRaft(.reads(.init(origin: 0, ticket: ticket, count: 1, arrival: 0)))
     }
 
     /// Renews a lease, here or at the leader.
@@ -222,7 +232,7 @@ final class MemberProcess {
             calls[ticket] = WaitingCall(reply: reply)
             let renewal = Renewal(
                 lease: lease, caller: caller, reply: .client(origin: 0, ticket: ticket), stream: stream)
-            send(.loop(.renewals([renewal])))
+            tellRaft(.renewals([renewal]))
         }
     }
 
@@ -238,7 +248,7 @@ final class MemberProcess {
 
     /// A header without a revision.
     var header: ResponseHeader {
-        ResponseHeader(clusterID: opened.clusterID, memberID: opened.memberID, raftTerm: core.term)
+        ResponseHeader(clusterID: opened.clusterID, memberID: opened.memberID, raftTerm: consensus.term)
     }
 
     /// Notes a call whose client is told by `ended` when this process ends.
@@ -266,59 +276,61 @@ final class MemberProcess {
 
     func begin() {
         core.answersOthers = true
-        if makes(.outwaitsFailover) { loop.pace.failoverGrace = core.settings.requestTimeout }
+        if makes(.outwaitsFailover) { raftLoop.pace.failoverGrace = core.settings.requestTimeout }
         if makes(.forgetsDisputes) { core.history.note(.opposition(.nobody)) }
         beginWatching()
         core.workPerTurn = world.workPerTurn
-        loop.pace.shortWalk = min(loop.pace.shortWalk, world.workPerTurn / 8)
-        loop.pace.maximumWaiting = world.maximumWaiting
+        raftLoop.pace.walkPerTurn = world.workPerTurn
+        raftLoop.pace.shortWalk = min(raftLoop.pace.shortWalk, world.workPerTurn / 8)
+        (loop.pace.maximumWaiting, raftLoop.pace.maximumWaiting) = (world.maximumWaiting, world.maximumWaiting)
         loop.timeOfDay = { [unowned self] in timeOfDay }
         core.peerActiveSince = { [unowned self] in world.activeSince($0, on: self) }
-        beginStoreUse()
+        consensus.peerActiveSince = core.peerActiveSince
         beginLog()
         world.backup?.attach(to: self)
-        turn()
+        raftTurn()
+        if isAlive { wake(at: simulator.now + random.delay(around: 20)) }
     }
 
-    private func turn() {
-        let takesTurns = stopStage == .running || stopStage == .handingOver
-        if takesTurns && isBlocked { return standIn() }
-        var events = mailbox
-        mailbox = []
+    var takesTurns: Bool { stopStage == .running || stopStage == .handingOver }
+
+    /// Whether the member's thread sleeps, with nothing to do.
+    var mayBeVisited: Bool { mailbox.isEmpty && !isBlocked && loop.deadline > 0 }
+
+    func turn(mayUseStore: Bool = true) {
+        if takesTurns, mayUseStore { meetSlowRead() }
+        if takesTurns, isBlocked { return wake(at: store.blocksUntil) }
+        let events = exchange(&mailbox, with: [])
         guard takesTurns else { return awaitCommit(events) }
-        core.mayUseStore = !isVisit(for: events)
+        core.mayUseStore = mayUseStore
         defer { core.mayUseStore = true }
         loop.wake(at: now)
         if world.lasting == nil { loop.pace.compactionStep = 1 + random.below(20) }
         core.applier.responseRoom = responses.inlineRoom
-        keepSomeForStandIn(of: &events)
         for event in events {
             switch event {
-            case .loop(let event):
-                noteTaken(event)
-                take(event)
+            case .loop(let event): take(event)
             case .perform(let body): body(self)
             }
         }
-        noteCatchUp()
         carryOut(loop.advance())
         guard isAlive else { return }
         carryOut(loop.settle())
         guard isAlive else { return }
+        pass(loop.takeReport())
         judgeStages()
         if let commit = nextCommit() {
             appliedWhenFull = nil
             judgeDownload(beside: commit.job)
             order(.commit(commit.job, commit.plan))
         }
-        if core.mayUseStore, loop.compactIfDue() { loop.compactionStepped(until: now) }
-        mailbox.insert(contentsOf: takeLate().map(Event.loop), at: 0)
+        if mayUseStore, loop.compactIfDue() { loop.compactionStepped(until: now) }
         let next = loop.deadline
         if next == 0 || !mailbox.isEmpty { return wake(at: simulator.now + random.delay(around: 20)) }
         wake(at: max(simulator.now + 1, (next - machine.clockOffset) * 1_000))
     }
 
-    func noteTaken(_ event: MemberLoop.Event) {
+    func noteTaken(_ event: ConsensusLoop.Event) {
         guard case .proposals(let batch) = event else { return }
         for proposal in batch.proposals {
             calls[proposal.ticket]?.takenAt = now
@@ -328,7 +340,7 @@ final class MemberProcess {
 
     /// Whoever asks gets an answer in time, though it may be that there is none, and no more may wait than are admitted.
     private func checkWaiting() {
-        let waiting = loop.waitingRequests
+        let waiting = raftLoop.waitingRequests
         world.recorder.check(
             waiting <= world.maximumWaiting, "m\(machine.number) lets \(waiting) requests wait")
         let earliest = exchange(&earliestOutcome, with: .max)
@@ -341,25 +353,11 @@ final class MemberProcess {
             "m\(machine.number) has left a request without an answer for \(now - oldest) ms")
     }
 
-    func carryOut(_ dispatch: MemberLoop.Dispatch) {
-        world.observer.turned(self, dispatch.appends)
-        noteHanded(dispatch)
-        judgeCatchUp(dispatch)
-        world.progress?.checkContexts(of: dispatch.messages, from: self)
-        for message in dispatch.messages { world.send(message, from: machine) }
+    private func carryOut(_ dispatch: MemberLoop.Dispatch) {
+        world.observer.applied(self)
+        noteSnapshots(dispatch.snapshots.map(\.0))
         for (message, database) in dispatch.snapshots { world.send(message, with: database, from: self) }
-        if let end = dispatch.end { return stop(end) }
-        for message in dispatch.appends {
-            if let index = message.snapshot?.metadata.index, index > 0 {
-                world.ledger?.replaces(on: machine, byDatabaseAt: opened.snapshots.databasePath(index: index))
-            }
-            order(.append(message))
-        }
-        for record in dispatch.recorded { order(.record(record)) }
-        for errand in dispatch.errands { start(errand) }
-        for renewal in dispatch.renewals { answer(renewal) }
-        deliver(dispatch.answers)
-        for reply in dispatch.replies where isAlive { reply() }
+        if let end = dispatch.end { stop(end) }
     }
 
     private func carryOut(_ orders: MemberLoop.Orders) {
@@ -371,11 +369,6 @@ final class MemberProcess {
         for work in orders.backendWork { order(work) }
         for event in orders.applied.forWatchers { post(withoutOldView(event)) }
         if orders.applied.restored { followRestoration() }
-        deliver(orders.answers)
-        if orders.hasTicked { checkWaiting() }
-        if orders.hasTicked || orders.applied.leaderChanged { followLeaderAbsence() }
-        for (batch, error) in orders.reads { reads.removeValue(forKey: batch.ticket)?(error) }
-        for renewal in orders.renewals { answer(renewal) }
         followRequests(orders)
         if !orders.applied.commits.isEmpty {
             world.ledger?.applied(orders.applied.commits.count, on: self)
@@ -383,7 +376,6 @@ final class MemberProcess {
         }
         for body in orders.callbacks where isAlive { body() }
         guard isAlive else { return }
-        if orders.stopsAsRemoved { return machine.retire() }
         if let end = orders.end { return stop(end) }
         guard !orders.asksVersions.isEmpty else { return }
         // All members are of one version here.
@@ -391,7 +383,15 @@ final class MemberProcess {
         later(random.delay(around: 2_000)) { [self] in send(.loop(.versions(servers))) }
     }
 
-    private func deliver(_ answers: MemberLoop.Answers) {
+    /// Gives clients what Raft's loop has for them.
+    func answer(_ orders: ConsensusLoop.Orders) {
+        deliver(orders.answers)
+        if orders.hasTicked { checkWaiting() }
+        for (batch, error) in orders.reads { reads.removeValue(forKey: batch.ticket)?(error) }
+        for renewal in orders.renewals { answer(renewal) }
+    }
+
+    private func deliver(_ answers: ConsensusLoop.Answers) {
         for answer in answers.byOrigin.joined() {
             guard let call = calls.removeValue(forKey: answer.ticket) else { continue }
             let waited = now - (call.takenAt ?? now)
@@ -404,6 +404,9 @@ final class MemberProcess {
 
     private func answer(_ renewal: RenewalAnswer) {
         guard let reply = calls.removeValue(forKey: renewal.ticket)?.reply else { return }
+        if renewal.wasForwarded, case .renewed = renewal.outcome {
+            world.recorder.note(.renewalForwarded, machine.number)
+        }
         switch renewal.outcome {
         case .renewed(let ttl): reply(.success(Self.renewed(renewal.lease, ttl: ttl)))
         case .gone: reply(.success(Self.renewed(renewal.lease, ttl: 0)))
@@ -440,7 +443,7 @@ final class MemberProcess {
                 machine.fail(what, error)
             } else {
                 // As in the server: the leadership is handed over first, but not for longer than an election timeout.
-                send(.perform { [machine] process in process.loop.diskFailed { machine.fail(what, error) } })
+                ask({ .diskFailed($0) }) { [machine] in machine.fail(what, error) }
                 later(Int64(machine.configuration.electionMilliseconds) * 1_000) { [self] in
                     machine.fail(what, error)
                 }
@@ -455,19 +458,19 @@ final class MemberProcess {
         endCalls()
         // These hold closures that hold the process.
         (keepAlives, backendWork.beforeDefragmentation) = (KeepAliveStreams(of: self), [])
-        _ = takeLate()
     }
 
     /// Whoever waits for this process waits no more.
     func endCalls() {
         for (_, ended) in openCalls.sorted(by: { $0.key < $1.key }) { ended() }
         openCalls = [:]
-        mailbox = []
+        (mailbox, raftWork) = ([], RaftWork())
         calls = [:]
         reads = [:]
         requests.waiting = [:]
         // Lets go of whatever waits for the loop.
         _ = loop.finish()
+        _ = raftLoop.finish()
         closeWatchStreams()
     }
 

@@ -96,7 +96,7 @@ extension MemberProcess {
 
     private func acknowledge(_ appended: [Message]) {
         for message in appended { world.observer.appended(message, on: machine.number) }
-        if !appended.isEmpty { send(.loop(.appended(appended))) }
+        if !appended.isEmpty { tellRaft(.appended(appended)) }
     }
 
     private func finish(_ batch: LogBatch, _ appended: [Message]) {

@@ -64,7 +64,9 @@ extension MemberProcess {
         func answerNow() {
             do throws(EtcdError) { try answer(core.applier.store.publisher.latest()) } catch { reply(.failure(error)) }
         }
-        if isSerializable || makes(.readsLocally) || makes(.readsWithoutQuorum) && core.isLeader { return answerNow() }
+        if isSerializable || makes(.readsLocally) || makes(.readsWithoutQuorum) && consensus.isLeader {
+            return answerNow()
+        }
         let known = UInt64(world.observer.committed.count)
         // Some have a new token. On a bad day no caller gives up.
         let retry = world.lasting == nil && random.one(in: 4) ? random.pick(ReadRetry.allCases) : .catchUp

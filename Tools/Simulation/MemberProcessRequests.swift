@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdConsensus
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdMembership
@@ -22,6 +23,14 @@ extension MemberProcess {
         send(.loop(.request(request)))
     }
 
+    /// The same for Raft's loop.
+    func ask<Value>(
+        _ make: (@escaping ConsensusRequest.Reply<Value>) -> ConsensusRequest, _ reply: @escaping (Value) -> Void
+    ) {
+        let request = make(self.reply(reply))
+        tellRaft(.request(request))
+    }
+
     /// A reply may be any closure here, where all is one thread.
     static func reply<Value>(_ body: @escaping (Value) -> Void) -> MemberRequest.Reply<Value> {
         nonisolated(unsafe) let body = body
@@ -43,7 +52,7 @@ extension MemberProcess {
         followAutopilot(orders)
         // Every second machine reads from its disk all the time, and the others have all cached.
         if orders.hasTicked, machine.number % 2 == 1 {
-            store.misses.note(reads: Int(now), core, now: now)
+            store.misses.note(reads: Int(now), of: core.applier.backend, now: now)
             core.applier.store.publisher.latest().forgetWhatIsCached()
         }
         for case .integrity(.check(let note)) in orders.notes { judge(note) }
@@ -60,19 +69,31 @@ extension MemberProcess {
                 if let hash = try? view.hashes.hash(at: revision) { hashes.kept.keep(hash) }
             }
         }
-        for renewal in orders.renewals where renewal.wasForwarded {
-            if case .renewed = renewal.outcome { world.recorder.note(.renewalForwarded, machine.number) }
-        }
         for reply in orders.replies { reply() }
         for errand in orders.errands { start(errand) }
     }
 
-    func start(_ errand: Errand) {
-        run(errand.work) { [self] outcome in
-            if case .leases(let answers) = outcome {
-                return send(.loop(.leasesAnswered(ticket: errand.ticket, answers)))
+    private func start(_ errand: Errand) {
+        run(errand.work) { [self] outcome in send(.perform { $0.loop.finishErrand(errand.ticket, outcome) }) }
+    }
+
+    func start(_ errand: ConsensusErrand) {
+        let done = { [self] (outcome: ConsensusErrand.Outcome) in tellRaft(.errandDone(ticket: errand.ticket, outcome))
+        }
+        switch errand.work {
+        case .ask(let leader, let question, let timeout):
+            // A probe may have shown it.
+            if case .leases = question, home(of: leader)?.takesLeaseBatches == false, random.one(in: 2) {
+                return later(0) { done(.leases(nil)) }
             }
-            send(.perform { $0.loop.finishErrand(errand.ticket, outcome) })
+            call(leader, timeout: timeout * 1_000, failure: .failed, done) { $0.serve(question, $1) }
+        case .readLog(let read):
+            later(random.delay(around: Self.hashTime)) { [self] in
+                guard var found = try? read.run(in: opened.paths.wal, on: machine.disk) else { return done(.failed) }
+                if makes(.misreadsWAL) { found.entries[0].data = [] }
+                world.recorder.note(.readFromWAL, machine.number, read.indexes.lowerBound, UInt64(found.entries.count))
+                done(.entries(found.entries, end: found.end))
+            }
         }
     }
 
@@ -110,13 +131,6 @@ extension MemberProcess {
         case .ask(let member, let question, let timeout): ask(member, question, timeout: timeout * 1_000, done)
         case .hashStore: hash(at: 0) { done($0.map { .ownHash($0) } ?? .failed) }
         case .listCompactionHashes: done(.compactionHashes(hashes.kept.newestFirst))
-        case .readLog(let read):
-            later(random.delay(around: Self.hashTime)) { [self] in
-                guard var found = try? read.run(in: opened.paths.wal, on: machine.disk) else { return done(.failed) }
-                if makes(.misreadsWAL) { found.entries[0].data = [] }
-                world.recorder.note(.readFromWAL, machine.number, read.indexes.lowerBound, UInt64(found.entries.count))
-                done(.entries(found.entries, end: found.end))
-            }
         case .digest(let span):
             let view = core.applier.store.publisher.latest()
             hashLater { done(HistoryDigest(of: span, in: view).map { .digest($0) } ?? .failed) }
@@ -143,36 +157,42 @@ extension MemberProcess {
 
     // MARK: The peer port
 
-    /// The question or its answer may be lost, and the answer may come too late; the question is carried out all the same.
+    private func home(of member: Member) -> SimulatedMachine? { world.machines.first { $0.memberID == member.id } }
+
     private func ask(
         _ member: Member, _ question: Errand.Question, timeout: Int64, _ done: @escaping (Errand.Outcome) -> Void
     ) {
         if let outcome = invented(question, to: member.id) { return done(outcome) }
-        var isOver = false
-        let end: (Errand.Outcome) -> Void = { outcome in
-            guard !isOver else { return }
-            isOver = true
-            done(outcome)
-        }
-        later(timeout) { end(.failed) }
-        guard let target = world.machines.first(where: { $0.memberID == member.id }) else { return }
-        let answer: (Errand.Outcome) -> Void = { [self] outcome in
-            switch (question, outcome) {
-            case (.hash, .peerHash): world.injuries.gaveHash(target, to: machine)
-            case (.history(let span), .history) where span.after == nil: world.injuries.gaveHash(target, to: machine)
-            default: break
+        call(member, timeout: timeout, failure: .failed, done) { [world, machine] process, answer in
+            process.serve(question) { [target = process.machine] outcome in
+                switch (question, outcome) {
+                case (.hash, .peerHash): world.injuries.gaveHash(target, to: machine)
+                case (.history(let span), .history) where span.after == nil:
+                    world.injuries.gaveHash(target, to: machine)
+                default: break
+                }
+                answer(outcome)
             }
+        }
+    }
+
+    /// The question or its answer may be lost, and the answer may come too late; the question is carried out all the same.
+    private func call<Outcome>(
+        _ member: Member, timeout: Int64, failure: Outcome, _ done: @escaping (Outcome) -> Void,
+        serve: @escaping (MemberProcess, @escaping (Outcome) -> Void) -> Void
+    ) {
+        var isOver = false
+        let end: (Outcome) -> Void = { outcome in if !exchange(&isOver, with: true) { done(outcome) } }
+        later(timeout) { end(failure) }
+        guard let target = home(of: member) else { return }
+        let answer: (Outcome) -> Void = { [self] outcome in
             travel(from: target, to: machine) { [self] in later(0) { end(outcome) } }
         }
-        // A probe may have shown it.
-        if case .leases = question, !target.takesLeaseBatches, random.one(in: 2) {
-            return later(0) { end(.leases(nil)) }
-        }
         travel(from: machine, to: target) {
-            guard let process = target.process else { return answer(.failed) }
-            let call = process.openCall { answer(.failed) }
+            guard let process = target.process else { return answer(failure) }
+            let call = process.openCall { answer(failure) }
             process.later(0) {
-                process.serve(question) { outcome in
+                serve(process) { outcome in
                     process.closeCall(call)
                     answer(outcome)
                 }
@@ -184,7 +204,7 @@ extension MemberProcess {
         world.travel(from: from, to: to, &random, arrived)
     }
 
-    private func serve(leases questions: [LeaseQuestion], _ answer: @escaping (Errand.Outcome) -> Void) {
+    private func serve(leases questions: [LeaseQuestion], _ answer: @escaping (ConsensusErrand.Outcome) -> Void) {
         if makes(.renewsWithoutQuorum), questions.allSatisfy({ $0.kind == .renewal }) {
             let renewals = questions.compactMap { try? core.applier.lessor.renew(id: $0.lease, now: now) }
             if renewals.count == questions.count { return answer(.leases(renewals.map { .renewed(ttl: $0.ttl) })) }
@@ -192,18 +212,26 @@ extension MemberProcess {
         ask({ .leasesForPeer(questions, $0) }) { answer(.leases($0)) }
     }
 
-    private func serve(_ question: Errand.Question, _ answer: @escaping (Errand.Outcome) -> Void) {
+    private func serve(_ question: ConsensusErrand.Question, _ answer: @escaping (ConsensusErrand.Outcome) -> Void) {
         switch question {
         case .lease(let question): serve(leases: [question], answer)
         case .leases(let questions):
             if machine.takesLeaseBatches { serve(leases: questions, answer) } else { answer(.leases(nil)) }
-        case .condition(let query):
-            ask({ .condition(query, $0) }) { [self] in answer(.condition(told($0))) }
         case .promotion(let id, _):
             ask({ .promoteForPeer(id, $0) }) { [self] result in
                 if case .success = result { world.recorder.note(.promotionForwarded, machine.number, id) }
                 answer(.promotion(result))
             }
+        case .unfit(let notice):
+            tellRaft(.request(.noteUnfit(notice)))
+            answer(.failed)
+        }
+    }
+
+    private func serve(_ question: Errand.Question, _ answer: @escaping (Errand.Outcome) -> Void) {
+        switch question {
+        case .condition(let query):
+            ask({ .condition(query, $0) }) { [self] in answer(.condition(told($0))) }
         case .hash(let revision):
             hash(at: revision) { [self] hash in
                 guard let hash else { return answer(.failed) }

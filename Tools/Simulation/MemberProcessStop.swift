@@ -33,7 +33,7 @@ extension MemberProcess {
         guard stopStage == .handingOver else { return }
         stopStage = .committing
         machine.withdraw()
-        if let message = loop.lastAppend() { order(.append(message)) }
+        if let message = raftLoop.lastAppend() { order(.append(message)) }
         send(.perform { _ in })
     }
 

@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdMembership
 

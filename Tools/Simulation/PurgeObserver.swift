@@ -5,7 +5,7 @@ extension MemberProcess {
     /// A member that starts can send the entries before its snapshot that etcd might still have in memory.
     func judgeSurvey() {
         let (start, commit) = (core.appliedIndex, opened.directory.restored.hardState.commit)
-        if core.firstAvailableIndex <= start { return world.recorder.note(.surveyedWAL, machine.number, start) }
+        if consensus.firstAvailableIndex <= start { return world.recorder.note(.surveyedWAL, machine.number, start) }
         guard core.settings.catchesUpFromWAL, !core.isOnlyMember, start > max(1, core.lastEntryNotWorthSending),
             start + machine.configuration.snapshotCount > commit,
             let log = try? WriteAheadLog.read(disk: machine.disk, directory: paths.wal).entries
@@ -36,8 +36,8 @@ extension MemberProcess {
             guard let other = world.machines.first(where: { $0.memberID == peer }) else {
                 nextOfPeers[peer] = nil; continue
             }
-            if let process = other.process { nextOfPeers[peer] = process.core.committedIndex + 1 }
-            if let next = nextOfPeers[peer], next >= core.firstAvailableIndex, next > given {
+            if let process = other.process { nextOfPeers[peer] = process.consensus.committedIndex + 1 }
+            if let next = nextOfPeers[peer], next >= consensus.firstAvailableIndex, next > given {
                 world.recorder.check(
                     min(needed.from, snapshotIndex + 1) <= next,
                     "m\(machine.number) may purge entry \(next), which m\(other.number) will need")

@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdRaftMessages
 import EtcdWireFormat
@@ -81,10 +82,12 @@ final class RaftObserver {
         let core = process.core
         let old = logs[machine] ?? MachineLog()
         let log = MachineLog()
-        log.before = core.log.firstIndex - 1
-        log.entries = (try? core.log.entries(core.log.firstIndex..<core.log.lastIndex + 1, maximumSize: .max)) ?? []
+        log.before = process.consensus.log.firstIndex - 1
+        log.entries =
+            (try? process.consensus.log.entries(
+                process.consensus.log.firstIndex..<process.consensus.log.lastIndex + 1, maximumSize: .max)) ?? []
         checkDurability(machine, old, log)
-        let state = core.log.currentHardState
+        let state = process.consensus.log.currentHardState
         recorder.check(
             state.term >= old.durableTerm, "m\(machine) forgot term \(old.durableTerm), it is in \(state.term)")
         if state.term == old.durableTerm && old.durableVote != 0 {
@@ -159,10 +162,10 @@ final class RaftObserver {
 
     // MARK: Each turn
 
-    /// A turn has led to these orders for the log.
+    /// A turn of Raft's loop has led to these orders for the log.
     func turned(_ process: MemberProcess, _ appends: [Message]) {
         let machine = process.machine.number
-        let core = process.core
+        let core = process.consensus
         guard let log = logs[machine] else { return }
         recorder.check(core.term >= log.term, "m\(machine) went back from term \(log.term) to \(core.term)")
         log.term = core.term
@@ -179,6 +182,12 @@ final class RaftObserver {
         if core.isLeader && !log.wasLeader { noteLeader(core, log, machine) }
         if !core.isLeader && log.wasLeader { recorder.note(.lostLeader, machine, core.term) }
         log.wasLeader = core.isLeader
+    }
+
+    /// The state machine's loop has had a turn.
+    func applied(_ process: MemberProcess) {
+        let (machine, core) = (process.machine.number, process.core)
+        guard logs[machine] != nil else { return }
         recorder.check(
             core.appliedIndex <= committed.count,
             "m\(machine) applied entry \(core.appliedIndex) before it is committed")
@@ -206,7 +215,7 @@ final class RaftObserver {
 
     /// Election safety, and leader completeness: whoever leads has all that was committed in earlier terms. A candidate whose votes
     /// come late may lead an old term without what was committed in a later one.
-    private func noteLeader(_ core: MemberCore, _ log: MachineLog, _ machine: Int) {
+    private func noteLeader(_ core: Consensus, _ log: MachineLog, _ machine: Int) {
         recorder.note(.becameLeader, machine, core.term, log.lastIndex, core.committedIndex)
         if let other = leaders.updateValue(machine, forKey: core.term), other != machine {
             recorder.violate("term \(core.term) has two leaders, m\(other) and m\(machine)")
@@ -220,7 +229,7 @@ final class RaftObserver {
     }
 
     /// State machine safety: at every index all members commit the same entry.
-    private func commit(_ log: MachineLog, _ core: MemberCore, _ machine: Int) {
+    private func commit(_ log: MachineLog, _ core: Consensus, _ machine: Int) {
         let end = core.committedIndex
         guard end > log.committed else { return }
         for index in (log.committed + 1)...end {

@@ -113,7 +113,7 @@ final class SimulatedMachine {
             let leftover = process.paths.database + ".tmp"
             world.recorder.check(!disk.exists(leftover), "m\(number) has started and \(leftover) is still there")
             world.recorder.note(
-                .started, number, runs, process.core.log.lastIndex, process.core.appliedIndex,
+                .started, number, runs, process.consensus.log.lastIndex, process.core.appliedIndex,
                 process.core.applier.backend.database.checksumOrigin.map { "checksums \($0)" } ?? "")
             if process.core.applier.store.hasSavedIndex { world.recorder.note(.startedFromSavedIndex, number) }
             if process.core.applier.backend.database.hasSavedFreeList {
@@ -129,7 +129,7 @@ final class SimulatedMachine {
             }
             process.checkStore(when: "start")
             for other in world.machines where other !== self {
-                other.process?.send(.loop(.connected(process.opened.memberID)))
+                other.process?.tellRaft(.connected(process.opened.memberID))
             }
             process.begin()
         } catch let error as StartError where error.isDatabaseCorrupt && !powerIsLost {

@@ -171,7 +171,7 @@ final class SimulatedTransfers {
         if try incoming.finish(
             description, check: { try SentDatabase.check($0, index: description.index, on: target.disk) })
         {
-            target.process?.send(.loop(.messages([transfer.message])))
+            target.process?.tellRaft(.messages([transfer.message]))
             target.repair?.take(transfer.message)
         }
         transfer.outgoing.awaitVerdict(quietFor: random.within(0...2 * limits.holdTimeout))

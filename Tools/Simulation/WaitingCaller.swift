@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 import Synchronization
 
@@ -7,7 +8,7 @@ extension World {
     }
 
     /// An operator who waits for nine seconds, which is longer than the request timeout.
-    func waitingCaller() -> MemberRequest.IsAwaited {
+    func waitingCaller() -> ConsensusRequest.IsAwaited {
         let caller = Presence()
         simulator.after(9_000_000) { caller.waits.store(false, ordering: .relaxed) }
         return { caller.waits.load(ordering: .relaxed) }

@@ -74,7 +74,7 @@ final class World {
         network.takesRepeatedMessages = settings.mistake == .takesRepeatedMessages
         network.deliver = { [unowned self] to, message in deliver(message, to: to) }
         network.unreachable = { [unowned self] from, to in
-            machines[from].process?.send(.loop(.unreachable(machines[to].memberID)))
+            machines[from].process?.tellRaft(.unreachable(machines[to].memberID))
         }
         observer.revoked = { [unowned self] in leases.revoked($0) }
         observer.requested = { [unowned self] in answers.committed($0) }
@@ -173,7 +173,7 @@ final class World {
             guard !network[other.number, machine.number].isBlocked, !network[machine.number, other.number].isBlocked
             else { continue }
             other.process?.later(2_000) { [unowned self] in
-                if machine.process == nil { machines[other.number].process?.send(.loop(.gone(machine.memberID))) }
+                if machine.process == nil { machines[other.number].process?.tellRaft(.gone(machine.memberID)) }
             }
         }
     }
@@ -210,7 +210,7 @@ final class World {
             var succeeded = false
             if isWhole, !isWrong, let receiver = target.process, !receiver.isPaused, target.isAtHome {
                 succeeded = target.receive(message, database, in: receiver.opened.snapshots)
-                if succeeded { receiver.send(.loop(.messages([message]))) }
+                if succeeded { receiver.tellRaft(.messages([message])) }
             } else if isWhole, let receiver = target.repair {
                 succeeded = target.receive(message, database, in: receiver.repair.directory.snapshots)
                 if succeeded { receiver.take(message) }
@@ -227,13 +227,13 @@ final class World {
         if process.core.applier.cluster.removed.contains(message.from) {
             // As the transport refuses a removed member, and says so.
             if let sender = numbers[message.from] {
-                simulator.after(1_000) { [unowned self] in machines[sender].process?.send(.loop(.removedByPeers)) }
+                simulator.after(1_000) { [unowned self] in machines[sender].process?.tellRaft(.removedByPeers) }
             }
             return true
         }
         var message = message
         if settings.mistake == .followsAnyLeader, message.type == .append { message.context = [] }
-        process.send(.loop(.messages([message])))
+        process.tellRaft(.messages([message]))
         return true
     }
 
@@ -242,13 +242,17 @@ final class World {
     /// The member that leads, as it and a quorum see it, and that has applied an entry of its term.
     var leader: MemberProcess? {
         let processes = machines.compactMap(\.process)
-        guard let leader = processes.filter({ $0.core.isLeader }).max(by: { $0.core.term < $1.core.term }) else {
+        guard
+            let leader = processes.filter({ $0.consensus.isLeader }).max(by: { $0.consensus.term < $1.consensus.term })
+        else {
             return nil
         }
         let followers = processes.filter {
-            $0.core.term == leader.core.term && $0.core.leader == leader.core.settings.memberID
+            $0.consensus.term == leader.consensus.term && $0.consensus.leader == leader.core.settings.memberID
         }
-        guard leader.core.hasAppliedInTerm, followers.count * 2 > leader.core.confState.voters.count else { return nil }
+        guard leader.consensus.hasAppliedInTerm, followers.count * 2 > leader.core.confState.voters.count else {
+            return nil
+        }
         return leader
     }
 }

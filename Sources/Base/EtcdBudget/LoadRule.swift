@@ -29,7 +29,9 @@ package enum LoadRule: String, CaseIterable, Sendable {
     // MARK: The log and the disks
 
     case fullLog = "full-log"
+    case waitingWrites = "waiting-writes"
     case fullPages = "full-pages"
+    case nearQuota = "near-quota"
     case lateCompaction = "late-compaction"
     case longBacklog = "long-backlog"
     case overdueLog = "overdue-log"
@@ -129,6 +131,12 @@ package enum LoadRule: String, CaseIterable, Sendable {
             (
                 "The entries that wait to be applied have used up their memory.",
                 "Writes wait in the order of their arrival, and a follower acknowledges no further entries."
+            )
+        case .waitingWrites: ("1,000,000 writes wait for the log.", "Further ones get `too many requests`.")
+        case .nearQuota:
+            (
+                "Writes would fill `db` before the [autopilot](../operating/autopilot.md) has made room.",
+                "They wait until it has."
             )
         case .fullPages:
             ("The changes that `db` has yet to commit have used up their memory.", "Entries wait to be applied.")

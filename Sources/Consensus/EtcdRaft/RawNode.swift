@@ -122,6 +122,9 @@ public final class RawNode {
     /// Whether this leader has yet to find out where the log of `member` agrees with its own.
     package func isProbing(_ member: UInt64) -> Bool { replica.tracker[member]?.state == .probe }
 
+    /// The index of a leader's snapshot that has replaced the log and is not installed yet, or 0.
+    package var pendingSnapshotIndex: UInt64 { replica.log.unstable.snapshot?.metadata.index ?? 0 }
+
     /// Whether this member would campaign if it were told to.
     package var isPromotable: Bool { replica.isPromotable }
 

@@ -6,6 +6,15 @@ extension ConfState {
         let none = ProgressTracker(maximumInflightMessages: 1, maximumInflightBytes: 0)
         return votersOutgoing.isEmpty && ConfigurationChanger(restoring: self, like: none, lastIndex: 0) != nil
     }
+
+    /// The configuration that ``RawNode/applyConfigurationChange(_:)`` makes of this one.
+    package func applying(_ change: ConfigurationChangeV2) throws(ConfigurationChangeError) -> ConfState {
+        let none = ProgressTracker(maximumInflightMessages: 1, maximumInflightBytes: 0)
+        var changer = ConfigurationChanger(emptyLike: none, lastIndex: 0)
+        try changer.restore(self)
+        try changer.apply(change)
+        return changer.configuration.confState
+    }
 }
 
 extension Replica {

@@ -39,5 +39,5 @@ package final class AuthPublisher: Sendable {
         observer?.published(new)
     }
 
-    func note(_ event: AuthEvent) { observer?.noted(event) }
+    package func note(_ event: AuthEvent) { observer?.noted(event) }
 }

@@ -2,18 +2,20 @@ import EtcdAPI
 import Synchronization
 
 /// The users, the roles and whether auth is enabled, at one auth revision. It never changes, so any thread may use it.
+///
+/// This is the place to begin reading the module. `AuthStore` in `EtcdApplier` makes each new state as entries are applied.
 package final class AuthState: Sendable {
     /// Whether permissions are checked.
     package let isEnabled: Bool
     /// Counts every change of users and roles.
     package let revision: UInt64
-    let users: [[UInt8]: User]
-    let roles: [[UInt8]: Role]
+    package let users: [[UInt8]: User]
+    package let roles: [[UInt8]: Role]
     /// The auth revisions since which users have had their passwords, for those whose passwords have changed since
     /// ``passwordsKnownSince``.
-    let passwordRevisions: [[UInt8]: UInt64]
+    package let passwordRevisions: [[UInt8]: UInt64]
     /// What happened to passwords before this revision is not known.
-    let passwordsKnownSince: UInt64
+    package let passwordsKnownSince: UInt64
     /// The permissions of each user, computed when they are first needed.
     private let permissions = Mutex<[[UInt8]: UserPermissions]>([:])
 
@@ -28,7 +30,7 @@ package final class AuthState: Sendable {
         case write
     }
 
-    init(
+    package init(
         isEnabled: Bool, revision: UInt64, users: [[UInt8]: User], roles: [[UInt8]: Role],
         passwordRevisions: [[UInt8]: UInt64] = [:], passwordsKnownSince: UInt64 = 0
     ) {

@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdLineage
 
 /// What an autopilot knows, for its next run or another member's.
 ///

@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdLineage
 
 /// What a member's autopilot must not lose in a restart or a failover: how old the revisions are, and each member's retention.
 ///

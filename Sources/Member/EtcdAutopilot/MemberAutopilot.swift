@@ -1,6 +1,7 @@
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdInvariants
+import EtcdLineage
 
 /// The autopilot of one member: what it needs, how much it may write, and while it leads, an ``Autopilot`` for the cluster.
 ///

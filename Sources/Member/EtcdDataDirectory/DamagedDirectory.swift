@@ -2,6 +2,7 @@ import EtcdBackend
 import EtcdBolt
 import EtcdConfiguration
 import EtcdDisk
+import EtcdLineage
 import EtcdMembership
 import EtcdRaftMessages
 import EtcdStoreV2
@@ -57,7 +58,7 @@ package struct DamagedDirectory {
             throw StartError("\(cause); force the new cluster from a member whose database is whole\(anyway)")
         }
         // A failed start gives advice for a member that has others, and is not repaired.
-        let advice = cause.firstRange(of: "; \(RestoredLog.replacement)")
+        let advice = cause.firstRange(of: "; \(Cluster.replacementAdvice)")
         guard restored.members.voters != [restored.memberID], !peers.isEmpty else {
             var cause = cause
             if let advice { cause.replaceSubrange(advice, with: "; restore a backup") }
@@ -165,7 +166,7 @@ package struct DamagedDirectory {
         else {
             throw StartError(
                 "the leader's store at index \(place.index) of term \(place.term) does not continue this member's log, which has "
-                    + "committed index \(committed); \(RestoredLog.replacement)")
+                    + "committed index \(committed); \(Cluster.replacementAdvice)")
         }
         return try explaining("cannot finish the repair of \(paths.database)") {
             try mark.write()

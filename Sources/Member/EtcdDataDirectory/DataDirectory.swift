@@ -2,6 +2,7 @@ import EtcdApplier
 import EtcdBackend
 import EtcdConfiguration
 import EtcdDisk
+import EtcdLineage
 import EtcdMembership
 import EtcdRaftMessages
 import EtcdWriteAheadLog
@@ -101,7 +102,7 @@ package struct DataDirectory {
         } catch var error {
             let paths = MemberPaths(configuration)
             // A database that is merely too old has nothing to salvage.
-            if error.isDatabaseCorrupt && error.description.hasSuffix(RestoredLog.replacement) {
+            if error.isDatabaseCorrupt && error.description.hasSuffix(Cluster.replacementAdvice) {
                 let keys = DamagedKeys.summary(
                     ofDatabaseAt: paths.database, checksums: paths.checksums, on: surroundings.disk)
                 error.description += " (\(keys))"

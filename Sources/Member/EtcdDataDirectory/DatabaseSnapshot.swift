@@ -26,7 +26,7 @@ extension RestoredLog {
                 let otherwise = mayBeMissing ? ", or start without --enable-v2 if no v2 keys were kept" : ""
                 throw StartError(
                     "\(snapshots.path) has no valid file for the snapshot at index \(record.index), and the write-ahead log "
-                        + "\(log.path) lacks entries before it; \(Self.replacement)\(otherwise)")
+                        + "\(log.path) lacks entries before it; \(Cluster.replacementAdvice)\(otherwise)")
             }
         } else if snapshot.isEmpty || !snapshot.data.isEmpty {
             return

@@ -137,7 +137,7 @@ extension RestoredLog {
         guard isForced || Array(stored.members.keys) == [memberID] else {
             throw StartError(
                 "\(gap), and the database lists other members: if they are gone, start with --force-new-cluster; "
-                    + "otherwise \(Self.replacement)")
+                    + "otherwise \(Cluster.replacementAdvice)")
         }
         try beginAtDatabase(
             backend, with: stored, term: max(backend.term, hardState.term, term(at: lastIndex) ?? 0), snapshots)

@@ -229,30 +229,27 @@ package struct RestoredLog {
         guard snapshot.isEmpty || snapshot.metadata.confState.isWhole else {
             throw StartError(
                 "the snapshot at index \(snapshot.metadata.index) has no usable list of members "
-                    + "(\(snapshot.metadata.confState)); \(Self.replacement)")
+                    + "(\(snapshot.metadata.confState)); \(Cluster.replacementAdvice)")
         }
         guard hardState.commit <= lastIndex else {
             throw StartError(
                 "the write-ahead log \(log.path) ends at index \(lastIndex), but says that entries up to "
-                    + "\(hardState.commit) are committed; \(Self.replacement)")
+                    + "\(hardState.commit) are committed; \(Cluster.replacementAdvice)")
         }
         // No checksum covers a record's type. A hard state that is read as an entry has its vote as the term.
         let terms = 1...max(1, hardState.term)
         if let odd = entries.first(where: { $0.type != .normal && $0.data.isEmpty && !terms.contains($0.term) }) {
             throw StartError(
-                "the write-ahead log \(log.path) has a damaged entry at index \(odd.index); \(Self.replacement)")
+                "the write-ahead log \(log.path) has a damaged entry at index \(odd.index); \(Cluster.replacementAdvice)"
+            )
         }
         guard max(lastIndex, hardState.term) <= Self.largestNumber else {
             throw StartError(
-                "the write-ahead log \(log.path) has an impossibly large index or term; \(Self.replacement)"
+                "the write-ahead log \(log.path) has an impossibly large index or term; \(Cluster.replacementAdvice)"
             )
         }
     }
 
     /// No cluster gets near this index or term. Beyond it, the numbers could overflow.
     private static let largestNumber = UInt64.max >> 1
-
-    /// What to do with a member whose files are damaged.
-    package static let replacement =
-        "remove this member from its cluster and add it again with an empty data directory, or restore a backup"
 }

@@ -4,6 +4,7 @@ import EtcdBackend
 import EtcdBolt
 import EtcdConfiguration
 import EtcdDisk
+import EtcdLineage
 import EtcdMVCC
 import EtcdMembership
 import EtcdRaftMessages

@@ -30,7 +30,7 @@ package func explaining<Value>(_ what: String, _ body: () throws -> Value) throw
         return try body()
     } catch {
         let isDamage = (error as? BackendError)?.isDamage ?? (error as? StoreError)?.isDamage ?? false
-        let reason = isDamage ? "\(error); \(RestoredLog.replacement)" : "\(error)"
+        let reason = isDamage ? "\(error); \(Cluster.replacementAdvice)" : "\(error)"
         throw StartError(
             what.isEmpty ? reason : "\(what): \(reason)",
             isDatabaseCorrupt: isDamage || (error as? StartError)?.isDatabaseCorrupt == true)

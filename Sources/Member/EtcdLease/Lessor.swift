@@ -5,15 +5,17 @@ import Synchronization
 ///
 /// Every member holds the same leases, but only the lessor of the leader, the primary, has expiry times: on the others
 /// a lease lasts until its revoke arrives through the log. The lessor has no clock; each call that needs the time is
-/// given `now`, in milliseconds of a monotonic clock. It has one owner. While that applies an entry, a stand-in may renew leases and call
-/// the methods for any thread.
+/// given `now`, in milliseconds of a monotonic clock.
+///
+/// Two threads use it. One applies entries, and alone changes which leases and keys there are. The other owns Raft: it renews leases,
+/// finds the expired ones and asks about them. A lock orders the two, which is never held while the store is read.
 ///
 /// Memory per lease is a fixed row, an entry in a dictionary and one in a heap; grant, renew and revoke take O(log n).
 /// No call looks at all leases except ``leases()``: a new primary plans the expiry of each of them in steps.
 ///
 /// This is the place to begin reading the module. `LessorExpiry.swift` has what only the primary does, and
 /// `LessorCheckpoint.swift` the recording of remaining TTLs.
-package final class Lessor {
+package final class Lessor: @unchecked Sendable {
     /// The largest TTL that can be granted, in seconds, as in etcd.
     package static let maximumTTL: Int64 = 9_000_000_000
     /// The maximum number of leases that should be revoked in a second; expiries of a new primary are spread to stay
@@ -47,9 +49,11 @@ package final class Lessor {
     var rows: [Row] = []
     private var freeSlots: [Int32] = []
     var slots: [Int64: Int32] = [:]
-    /// Held while an entry or a stand-in changes what the other may read, and while they read it.
+    /// Held while either thread changes what the other may read, and while it reads what the other may change.
     let changing = Mutex(())
     private var owners = KeyOwners()
+    /// Whether an entry has attached or detached a key, and may not be done.
+    private var isWithinEntry = false
     /// When each lease is to be revoked, or to be revoked again.
     var expiries = DeadlineHeap()
     /// When the remaining TTL of each long lease is to be recorded.
@@ -68,7 +72,7 @@ package final class Lessor {
     var planning: ExpiryPlanning?
     /// Whether the remaining TTL of long leases is recorded through the log (etcd's feature `LeaseCheckpoint`).
     package var recordsCheckpoints = false {
-        didSet { if recordsCheckpoints != oldValue { planCheckpoints() } }
+        didSet { if recordsCheckpoints != oldValue { changing.withLock { _ in planCheckpoints() } } }
     }
 
     /// A lessor without leases that is not the primary.
@@ -89,7 +93,7 @@ package final class Lessor {
         digest ^= (product.high ^ product.low) &* 0xbf58_476d_1ce4_e5b9
     }
 
-    /// Whether there is a lease `id`.
+    /// Whether there is a lease `id`, for the thread that applies entries.
     package func contains(_ id: Int64) -> Bool { slots[id] != nil }
 
     /// Whether this primary has seen the lease `id` end. Any other that it lacks may be one that a successor has granted.
@@ -147,6 +151,7 @@ package final class Lessor {
         let keys = changing.withLock { _ in
             (slots[id], rows[Int(slot)].id) = (nil, 0)
             expiries.remove(slot: slot)
+            checkpoints.remove(slot: slot)
             if isPrimary {
                 if ended.recent.count == Self.rememberedEnds { ended = ([], ended.recent) }
                 ended.recent.insert(id)
@@ -155,7 +160,6 @@ package final class Lessor {
         }
         toggleInDigest(id)
         for key in keys { forget(LeasedKey(bytes: key), of: id) }
-        checkpoints.remove(slot: slot)
         freeSlots.append(slot)
         storage.delete(id: id)
     }
@@ -166,10 +170,18 @@ package final class Lessor {
         return changing.withLock { _ in rows[Int(slot)].keys }
     }
 
-    /// The keys of a lease, none if it does not exist. Another thread may ask this while the owner applies an entry.
-    package func keysForStandIn(of id: Int64) -> [[UInt8]] {
+    /// The keys of a lease, none if it does not exist. Any thread.
+    package func copyOfKeys(of id: Int64) -> [[UInt8]] {
         changing.withLock { _ in slots[id].map { Array(rows[Int($0)].keys) } ?? [] }
     }
+
+    /// The same, but nil while an entry has changed some keys of leases and may change more. A client must not see half of it.
+    package func keysBetweenEntries(of id: Int64) -> LeasedKeys? {
+        changing.withLock { _ in isWithinEntry ? nil : slots[id].map { rows[Int($0)].keys } ?? LeasedKeys() }
+    }
+
+    /// An entry is applied in full.
+    package func entryEnded() { if isWithinEntry { changing.withLock { _ in isWithinEntry = false } } }
 
     /// Whether the lease exists, on any thread.
     package func isKnown(_ id: Int64) -> Bool { changing.withLock { _ in slots[id] != nil } }
@@ -179,23 +191,26 @@ package final class Lessor {
         changing.withLock { _ in slots[id].map { rows[Int($0)].keys.count } ?? 0 }
     }
 
-    /// All leases in the order of their ids, on any thread.
-    package func leasesForStandIn() -> [Int64] { changing.withLock { _ in Array(slots.keys) }.sorted() }
-
     /// Attaches `key` to lease `id`, and detaches it from `earlier`, the lease that it was attached to before, 0 for
     /// none.
     package func attach(id: Int64, key: [UInt8], earlier: Int64 = 0) throws(LeaseError) {
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
         if earlier == id { return }
         if earlier != 0 { detach(key: key, from: earlier) }
-        changing.withLock { _ in rows[Int(slot)].keys.insert(LeasedKey(bytes: key)) }
+        changing.withLock { _ in
+            isWithinEntry = true
+            rows[Int(slot)].keys.insert(LeasedKey(bytes: key))
+        }
         owners[LeasedKey(bytes: key)] = id
     }
 
     /// Detaches `key` from lease `id`, if it is attached to it.
     package func detach(key: [UInt8], from id: Int64) {
         guard let slot = slots[id] else { return }
-        changing.withLock { _ in rows[Int(slot)].keys.remove(LeasedKey(bytes: key)) }
+        changing.withLock { _ in
+            isWithinEntry = true
+            rows[Int(slot)].keys.remove(LeasedKey(bytes: key))
+        }
         forget(LeasedKey(bytes: key), of: id)
     }
 
@@ -208,22 +223,20 @@ package final class Lessor {
 
     /// The TTLs of a lease and, when `keys` asks for them, its keys.
     package func timeToLive(id: Int64, now: Int64, keys: Bool) throws(LeaseError) -> LeaseTimeToLive {
-        guard let slot = slots[id] else { throw .leaseNotFound(id) }
-        let row = changing.withLock { _ in rows[Int(slot)] }
-        let remaining = isPrimary ? max(0, expiry(of: row) - now) / 1000 : row.ttl
-        return LeaseTimeToLive(grantedTTL: row.ttl, remainingTTL: remaining, keys: keys ? row.keys.sorted() : [])
+        try changing.withLock { _ throws(LeaseError) in
+            guard let slot = slots[id] else { throw .leaseNotFound(id) }
+            let row = rows[Int(slot)]
+            let remaining = isPrimary ? max(0, expiry(of: row) - now) / 1000 : row.ttl
+            return LeaseTimeToLive(grantedTTL: row.ttl, remainingTTL: remaining, keys: keys ? row.keys.sorted() : [])
+        }
     }
 
-    /// All leases, the one that expires first at the front.
+    /// All leases, the one that expires first at the front. Any thread.
     package func leases() -> [Int64] {
         // In the order of the rows, which is nearly that of the grants, there is little to sort.
-        var isFree = [Bool](repeating: false, count: rows.count)
-        for slot in freeSlots { isFree[Int(slot)] = true }
-        var found: [(expiry: Int64, id: Int64)] = []
-        found.reserveCapacity(slots.count)
-        for (slot, row) in rows.enumerated() where !isFree[slot] { found.append((expiry(of: row), row.id)) }
+        var found = changing.withLock { _ in rows.compactMap { $0.id == 0 ? nil : (expiry(of: $0), $0.id) } }
         found.sort { $0 < $1 }
-        return found.map(\.id)
+        return found.map(\.1)
     }
 
     /// Writes the lease in `slot` to the storage.

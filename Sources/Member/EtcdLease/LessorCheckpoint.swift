@@ -19,6 +19,10 @@ extension Lessor {
     /// The checkpoints that are due, at most `limit` of them (one log entry's worth). If they do not get into the log,
     /// they must go to ``postpone(_:now:)``.
     package func dueCheckpoints(now: Int64, limit: Int = 1000) -> [LeaseCheckpoint] {
+        changing.withLock { _ in takeDueCheckpoints(now: now, limit: limit) }
+    }
+
+    private func takeDueCheckpoints(now: Int64, limit: Int) -> [LeaseCheckpoint] {
         var due: [LeaseCheckpoint] = []
         let interval = max(1, configuration.checkpointInterval)
         // Most leases have been renewed since they were last looked at, and are only postponed. This limits how many
@@ -49,9 +53,11 @@ extension Lessor {
 
     /// Plans `checkpoints`, which did not get into the log, for later.
     package func postpone(_ checkpoints: [LeaseCheckpoint], now: Int64) {
-        for checkpoint in checkpoints {
-            noteArrival(of: checkpoint.id)
-            if let slot = slots[checkpoint.id] { scheduleCheckpoint(slot, now: now) }
+        changing.withLock { _ in
+            for checkpoint in checkpoints {
+                noteArrival(of: checkpoint.id)
+                if let slot = slots[checkpoint.id] { scheduleCheckpoint(slot, now: now) }
+            }
         }
     }
 
@@ -63,7 +69,9 @@ extension Lessor {
 
     /// When a checkpoint is due, in milliseconds and not before `now`; nil when none is planned.
     package func nextCheckpoint(now: Int64) -> Int64? {
-        checkpoints.first.map { max($0.deadline, now) }
+        changing.withLock { _ in
+            checkpoints.first.map { max($0.deadline, now) }
+        }
     }
 
     /// Applies a checkpoint from the log: records the remaining TTL (0 clears it), on disk too when it `persists`. An

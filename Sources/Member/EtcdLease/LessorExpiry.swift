@@ -46,24 +46,28 @@ extension Lessor {
     /// Leases that would expire together are spread: no second sees more than three quarters of the revoke rate. For
     /// this each lease must be looked at. This call does so for `limit` of them, and ``plan(limit:)`` continues.
     package func promote(extend: Int64, now: Int64, limit: Int = .max) {
-        expiries.removeAll()
-        checkpoints.removeAll()
-        handedOut.removeAll()
-        isPrimary = true
-        primaryTerm &+= 1
-        promotion = (now, max(0, extend))
-        planning = ExpiryPlanning(spreads: slots.count > Self.plannedExpiriesPerSecond)
+        changing.withLock { _ in
+            expiries.removeAll()
+            checkpoints.removeAll()
+            handedOut.removeAll()
+            isPrimary = true
+            primaryTerm &+= 1
+            promotion = (now, max(0, extend))
+            planning = ExpiryPlanning(spreads: slots.count > Self.plannedExpiriesPerSecond)
+        }
         _ = plan(limit: limit)
     }
 
     /// Makes this lessor one that only follows the log: no lease expires here any more.
     package func demote() {
-        isPrimary = false
-        planning = nil
-        ended = ([], [])
-        expiries.removeAll()
-        checkpoints.removeAll()
-        handedOut.removeAll()
+        changing.withLock { _ in
+            isPrimary = false
+            planning = nil
+            ended = ([], [])
+            expiries.removeAll()
+            checkpoints.removeAll()
+            handedOut.removeAll()
+        }
     }
 
     /// Whether there are leases whose expiry is not planned yet. Until it is, they can be renewed and queried like all
@@ -71,7 +75,9 @@ extension Lessor {
     package var isPlanning: Bool { planning != nil }
 
     /// Plans for at most `limit` more leases, and returns how many it has looked at.
-    package func plan(limit: Int) -> Int {
+    package func plan(limit: Int) -> Int { isPlanning ? changing.withLock { _ in continuePlanning(limit: limit) } : 0 }
+
+    private func continuePlanning(limit: Int) -> Int {
         guard var planning else { return 0 }
         self.planning = nil
         let start = planning.next
@@ -90,19 +96,23 @@ extension Lessor {
     ///
     /// A lease is handed out again after the retry interval for as long as its revoke is not applied.
     package func expired(now: Int64, limit: Int) -> [Int64] {
-        var ids: [Int64] = []
-        let retry = now.adding(milliseconds: max(1, configuration.revokeRetryInterval))
-        while ids.count < limit, let first = expiries.first, first.deadline <= now {
-            ids.append(first.tie)
-            expiries.set(slot: first.slot, deadline: retry, tie: first.tie)
+        changing.withLock { _ in
+            var ids: [Int64] = []
+            let retry = now.adding(milliseconds: max(1, configuration.revokeRetryInterval))
+            while ids.count < limit, let first = expiries.first, first.deadline <= now {
+                ids.append(first.tie)
+                expiries.set(slot: first.slot, deadline: retry, tie: first.tie)
+            }
+            return ids
         }
-        return ids
     }
 
     /// When ``expired(now:limit:)`` will have something to return, in milliseconds and not before `now`; nil while
     /// nothing can expire.
     package func nextExpiry(now: Int64) -> Int64? {
-        expiries.first.map { max($0.deadline, now) }
+        changing.withLock { _ in
+            expiries.first.map { max($0.deadline, now) }
+        }
     }
 
     /// When a lease expires: ``forever`` if this is not the primary.

@@ -4,6 +4,18 @@ import EtcdConfiguration
 import EtcdInvariants
 import EtcdRaftMessages
 
+/// What a ``BackendSchedule`` commits.
+package protocol CommittedState {
+    var applier: Applier { get }
+    /// Whether a snapshot of the log is to go with the next commit, when `count` entries may lie between two.
+    func isSnapshotDue(count: UInt64) -> Bool
+    func planSnapshot() -> SnapshotPlan
+    /// A commit of all that has been applied begins.
+    func backendCommitBegins()
+    /// The commit that began last has finished.
+    func backendCommitted()
+}
+
 /// Decides when the backend is committed, what waits for the commit, and when a leader's snapshot may replace the
 /// database.
 ///
@@ -42,15 +54,6 @@ package struct BackendSchedule<Waiter> {
         case nothing([Waiter])
     }
 
-    /// What to do next with a message that the log has written.
-    package enum Written {
-        /// Pass the message to the core (``MemberCore/appended(_:restored:)``).
-        case tell(Message)
-        /// Open this snapshot (``StateMachineFiles/restore(_:publisher:)``), then pass the message that
-        /// ``finishRestoration()`` returns to the core.
-        case restore(Snapshot)
-    }
-
     private enum Work {
         case none
         case committing
@@ -70,12 +73,8 @@ package struct BackendSchedule<Waiter> {
     /// Waiters for the next commit, and for the one in progress.
     private var waiting: [Waiter] = []
     private var served: [Waiter] = []
-    /// Messages that the log has written. Those from the position `told` on have not reached the core yet: a snapshot
-    /// that is being opened, and the messages after it.
-    private var written: [Message] = []
-    private var told = 0
-    /// How many of the last of them ``takeResponses(from:)`` has yet to see.
-    private var unanswered = 0
+    /// A leader's snapshot that the log has recorded, until it is open.
+    private var incoming: Snapshot?
 
     /// A schedule that starts at `now`, in milliseconds like all times here.
     package init(_ limits: Limits, now: Int64) {
@@ -92,17 +91,17 @@ package struct BackendSchedule<Waiter> {
     package var isIdle: Bool { work == .none }
 
     /// When a commit becomes due by time alone; `Int64.max` if none will.
-    package func deadline(of core: MemberCore) -> Int64 {
-        guard mayBegin(core) else { return .max }
-        let backend = core.applier.backend
+    package func deadline(of applier: Applier) -> Int64 {
+        guard mayBegin(applier) else { return .max }
+        let backend = applier.backend
         let forWrites = backend.pendingOperations > 0 ? dueAt : .max
-        guard core.applier.store.compactionAwaitsCommit else { return forWrites }
+        guard applier.store.compactionAwaitsCommit else { return forWrites }
         // Nothing tells of the end of a view, which another thread releases.
         return min(forWrites, backend.dropsWaitForReader ? dueAt : restedAt)
     }
 
     /// Nothing may be written to a database that is being replaced, and a half-applied entry must not be committed.
-    private func mayBegin(_ core: MemberCore) -> Bool { work == .none && !core.applier.isWithinEntry }
+    private func mayBegin(_ applier: Applier) -> Bool { work == .none && !applier.isWithinEntry }
 
     /// Asks for a commit as soon as one may begin, without waiting until it is due.
     package mutating func want() { isWanted = true }
@@ -115,13 +114,14 @@ package struct BackendSchedule<Waiter> {
 
     /// Begins a commit if one is due or was asked for. Call this at the end of every turn. More than `bytes` pending
     /// make one due, too.
-    package mutating func beginIfDue(_ core: MemberCore, now: Int64, bytes: Int = .max) -> Beginning? {
-        guard mayBegin(core) else { return nil }
+    package mutating func beginIfDue(_ core: some CommittedState, now: Int64, bytes: Int = .max) -> Beginning? {
+        guard mayBegin(core.applier) else { return nil }
         let backend = core.applier.backend
         // A compaction leaves the disk to the log for as long as its last commit took.
         if let began = beganAt.take() { restedAt = now + min(now - began, limits.milliseconds) }
         let isDue =
-            backend.pendingOperations >= limits.operations || backend.pendingBytes > bytes || now >= deadline(of: core)
+            backend.pendingOperations >= limits.operations || backend.pendingBytes > bytes
+            || now >= deadline(of: core.applier)
         // A snapshot goes with a commit. Without anything to commit it waits, or every turn would ask for the next one.
         let isSnapshotDue =
             !isSnapshotting && core.isSnapshotDue(count: limits.snapshotCount) && !backend.hasCommittedAll
@@ -143,8 +143,8 @@ package struct BackendSchedule<Waiter> {
     }
 
     /// The commit of `job` is done. Returns its waiters. If a snapshot was made with the commit, the owner now has the
-    /// log record it, and then calls ``snapshotSaved()``. ``nextWritten(restores:)`` may have something new.
-    package mutating func finishCommit(_ job: CommitJob, of core: MemberCore) -> [Waiter] {
+    /// log record it, and then calls ``snapshotSaved()``.
+    package mutating func finishCommit(_ job: CommitJob, of core: some CommittedState) -> [Waiter] {
         invariant(work == .committing, "a commit is finished that was not begun")
         work = .none
         core.applier.backend.finishCommit(job)
@@ -157,60 +157,30 @@ package struct BackendSchedule<Waiter> {
     /// The log has recorded the latest snapshot, or it is known that it never will.
     package mutating func snapshotSaved() { isSnapshotting = false }
 
-    // MARK: What the log has written
+    // MARK: A leader's snapshot
 
-    /// The log has written `messages`.
-    package mutating func noteWritten(_ messages: [Message]) {
-        if told == written.count {
-            written = messages
-            told = 0
-        } else {
-            written += messages
-        }
-        unanswered += messages.count
+    /// The log has recorded `snapshot`. It waits for the commit that is in progress, and everything else in the member continues.
+    package mutating func awaitRestoration(of snapshot: Snapshot) {
+        invariant(incoming == nil, "a snapshot comes before the last one is installed")
+        incoming = snapshot
     }
 
-    /// Takes out of the messages that wait what `member` responds to others. That says only what is on disk, and their quorum must
-    /// not wait for this member's store.
-    mutating func takeResponses(from member: UInt64) -> [Message] {
-        var responses: [Message] = []
-        for position in (told..<written.count).suffix(exchange(&unanswered, with: 0)) {
-            responses += written[position].responses.filter { $0.to != member }
-            written[position].responses.removeAll { $0.to != member }
-        }
-        return responses
+    /// Whether ``beginRestoration()`` would return a snapshot.
+    var mayRestore: Bool { work == .none && incoming != nil }
+
+    /// The snapshot to open now (``StateMachineFiles/restore(_:publisher:)``), if there is one.
+    package mutating func beginRestoration() -> Snapshot? {
+        guard mayRestore else { return nil }
+        work = .restoring
+        return incoming
     }
 
-    /// What to do next with what the log has written; nil if nothing can be done now. A snapshot waits for the commit
-    /// that is in progress, and so do the messages after it. Everything else in the member continues. It also waits unless
-    /// the caller `restores`.
-    package mutating func nextWritten(restores: Bool = true) -> Written? {
-        guard work != .restoring, told < written.count else { return nil }
-        if let snapshot = written[told].snapshot, !snapshot.isEmpty {
-            guard work == .none, restores else { return nil }
-            work = .restoring
-            return .restore(snapshot)
+    /// The snapshot is open. Returns it.
+    package mutating func finishRestoration() -> Snapshot {
+        guard work == .restoring, let snapshot = incoming.take() else {
+            invariantFailure("a snapshot was opened that nobody wanted")
         }
-        return .tell(takeWritten())
-    }
-
-    /// Whether a snapshot waits only for a caller that restores.
-    var mayRestore: Bool { work == .none && told < written.count }
-
-    /// The snapshot that ``nextWritten(restores:)`` returned is open. Returns the message that it came in.
-    package mutating func finishRestoration() -> Message {
-        invariant(work == .restoring, "a snapshot was opened that nobody wanted")
         work = .none
-        return takeWritten()
-    }
-
-    private mutating func takeWritten() -> Message {
-        let message = written[told]
-        told += 1
-        if told == written.count {
-            written = []
-            told = 0
-        }
-        return message
+        return snapshot
     }
 }

@@ -1,7 +1,7 @@
 import EtcdRaftMessages
 
 /// The committed entries that Raft has handed out to be applied, in order. While one takes long to apply, later ones
-/// wait here, so that Raft can continue.
+/// wait here.
 struct CommittedEntries {
     /// Raft's orders to apply entries. Each has the responses that Raft gets when the order's last entry is applied.
     private var orders: [Message] = []

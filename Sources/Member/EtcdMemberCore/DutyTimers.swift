@@ -2,10 +2,10 @@
 package struct DutyTimers: Sendable {
     /// What is due.
     package enum Duty: Equatable, Sendable {
-        /// A heartbeat interval has passed; it ended at `due`.
-        case tick(due: Int64)
-        /// Leases (``MemberCore/attendToLeases(now:settled:)``).
-        case leases
+        /// A heartbeat interval has passed.
+        case tick
+        /// Time to expire the keys of the v2 API.
+        case expiry
         /// Time to delete files that are no longer needed.
         case purge
         /// A step of the compaction.
@@ -16,7 +16,7 @@ package struct DutyTimers: Sendable {
     package struct Intervals: Sendable {
         package var heartbeat: Int64
         /// As in etcd.
-        package var leases: Int64 = 500
+        package var expiry: Int64 = 500
         /// As in etcd.
         package var purge: Int64 = 30_000
         /// The shortest pause between two steps of a compaction, at least 1, so that requests are handled in between.
@@ -28,10 +28,8 @@ package struct DutyTimers: Sendable {
     }
 
     private let intervals: Intervals
-    /// The time between two ticks.
-    package var heartbeat: Int64 { intervals.heartbeat }
     private var tick: Int64
-    private var leases: Int64
+    private var expiry: Int64
     private var purge: Int64
     private var compaction: Int64
 
@@ -39,7 +37,7 @@ package struct DutyTimers: Sendable {
     package init(_ intervals: Intervals, now: Int64) {
         self.intervals = intervals
         tick = now
-        leases = now
+        expiry = now
         // Files left by an earlier run are deleted at once, as in etcd.
         purge = now
         compaction = now
@@ -48,11 +46,13 @@ package struct DutyTimers: Sendable {
     /// The next duty that is due, which then counts as done. Call this until it returns nil. `compacts` says whether a
     /// compaction is pending.
     package mutating func next(now: Int64, compacts: Bool) -> Duty? {
-        let due = tick
-        if takeTick(now: now) { return .tick(due: due) }
-        if now >= leases {
-            leases = now + intervals.leases
-            return .leases
+        if now >= tick {
+            tick = now + intervals.heartbeat
+            return .tick
+        }
+        if now >= expiry {
+            expiry = now + intervals.expiry
+            return .expiry
         }
         if now >= purge {
             purge = now + intervals.purge
@@ -65,13 +65,6 @@ package struct DutyTimers: Sendable {
         return nil
     }
 
-    /// Whether a tick is due, which then counts as done.
-    mutating func takeTick(now: Int64) -> Bool {
-        guard now >= tick else { return false }
-        tick = now + intervals.heartbeat
-        return true
-    }
-
     /// A step of the compaction took from `start` to `end`. The pause before the next step is at least as long, so that
     /// compaction takes at most half of the owner's thread. A pause is no use to entries by which it `isAwaited`.
     package mutating func compactionStepped(from start: Int64, to end: Int64, isAwaited: Bool = false) {
@@ -80,7 +73,7 @@ package struct DutyTimers: Sendable {
 
     /// When the next duty is due.
     package func deadline(compacts: Bool) -> Int64 {
-        let next = min(tick, leases, purge)
+        let next = min(tick, expiry, purge)
         return compacts ? min(next, compaction) : next
     }
 }

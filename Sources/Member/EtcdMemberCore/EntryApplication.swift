@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdBackup
+import EtcdBudget
 import EtcdDataDirectory
 import EtcdInvariants
 import EtcdLease
@@ -13,11 +14,10 @@ extension MemberCore {
         followCompaction(now: now)
         guard budget > 0, !committed.isEmpty, applier.obstacle == nil, !contests.holdsBackEntries else { return }
         applier.beginObserving()
-        // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
-        if reads.hasReady(applied: appliedIndex) { applier.mayWaitForDisk = false }
         while budget > 0, !waitsForCommit, !waitsForCompaction, let entry = committed.first,
             apply(misreading?(entry) ?? entry, logged: entry, now: now, &budget)
         {
+            // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
             applier.mayWaitForDisk = false
             applyAllowance?.bytes -= entry.data.count
             // A deletion or a put with `ignore_value` stores far more than its entry has.
@@ -26,11 +26,9 @@ extension MemberCore {
             backlogLimit.applied(entry.index, bytes: bytes)
             followCompaction(now: now)
             let responses = committed.removeFirst()
-            if !responses.isEmpty { route(responses) }
+            if !responses.isEmpty { requests.append(.applied(responses)) }
         }
         if !committed.isEmpty, isBraked { brake.noteWaiting(through: committedIndex) }
-        dropAppliedEntries()
-        keepLogFromJoiners()
     }
 
     /// Returns whether the whole entry is applied.
@@ -45,30 +43,27 @@ extension MemberCore {
             let version = clusterVersion
             let pending = backend.pendingBytes
             let revision = applier.store.currentRevision
-            var progress = usingStore { applier.apply(entry, now: now, budget: &budget) }
+            var progress = applier.apply(entry, now: now, budget: &budget)
             if case .contested = progress, mayUseStore, let flaws = rule(on: entry) {
-                progress = usingStore { applier.apply(entry, now: now, budget: &budget, under: flaws) }
+                progress = applier.apply(entry, now: now, budget: &budget, under: flaws)
             }
             storedByEntry += backend.pendingBytes - pending
-            // The file is slow, and the clients of what is applied have waited long enough.
-            if wasStoodIn { budget = 0 }
             guard case .applied(let outcome) = progress else { return false }
             if let obstacle = applier.obstacle {
                 output.refusal = StartError("the log entry at index \(entry.index) cannot be applied: \(obstacle)")
                 return false
             }
-            if entry.data.isEmpty {
-                lastEmptyIndex = entry.index
-                if entry.term == term { beginTerm(now: now) }
-            } else if !membershipChanges.isEmpty {
-                noteEntry(entry, now: now)
+            applier.lessor.entryEnded()
+            if entry.data.isEmpty, entry.term == term, isLeader {
+                // From the first entry of its term on, this member is the primary lessor.
+                applier.lessor.promote(extend: settings.electionMilliseconds, now: now, limit: 0)
             }
             if doubt.holdsResponses, outcome != nil, applier.store.currentRevision > revision { noteOwnWrite(entry) }
             if let stale = applier.takeStaleRevision() { doubtRefusal(ofAuthRevision: stale) }
             if let outcome { finish(outcome) }
             if clusterVersion != version { clusterVersionChanged(isNew: isNew) }
-        case .configurationChange: applyConfigurationChange(entry, now: now)
-        case .configurationChangeV2: applyConfigurationChangeV2(entry)
+        case .configurationChange: applyConfigurationChange(entry)
+        case .configurationChangeV2: skipConfigurationChange(entry)
         }
         if entry.type != .normal {
             budget -= 1
@@ -77,23 +72,25 @@ extension MemberCore {
         }
         history.applied(logged, records: recordsDigest.value(of: applier))
         // As Raft committed it, so that a restore notices if it was applied otherwise.
-        backupJournal?.record(logged, isNew: isNew, of: self, now: now)
+        recordForBackup(logged, isNew: isNew, now: now)
         appliedIndex = entry.index
         bytesSinceSnapshot += entry.data.count
-        bytesSinceDrop += entry.data.count
+        appliedBytes += entry.data.count
         lastAppliedTerm = entry.term
         return true
     }
 
-    /// The first entry of the term is applied.
-    private func beginTerm(now: Int64) {
-        if isLeader {
-            // From here on this member is the primary lessor.
-            applier.lessor.promote(extend: settings.electionMilliseconds, now: now, limit: 0)
-        } else {
-            // A leader of etcd 3.4 drops the reads that it was asked to confirm before this.
-            reads.askAgain()
-        }
+    /// Whether the next entry waits for a commit of `db`. One that is half applied cannot be committed, and so goes on.
+    var waitsForCommit: Bool {
+        let backend = applier.backend
+        return backend.pendingBytes >= stages.uncommitted && !backend.isWithinEntry && settings.rules.has(.fullPages)
+    }
+
+    /// To be called once in a heartbeat interval: notes the rules that hold entries back, and the memory in use.
+    func noteLoad() {
+        if !committed.isEmpty, waitsForCommit { load.note(.fullPages) }
+        if !committed.isEmpty, waitsForCompaction { load.note(isBraked ? .lateCompaction : .nearQuota) }
+        load.note(used: applier.backend.pendingBytes + brake.committingBytes, of: .pages)
     }
 
     private func clusterVersionChanged(isNew: Bool) {

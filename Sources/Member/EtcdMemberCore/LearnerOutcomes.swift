@@ -12,8 +12,16 @@ struct LearnerOutcomes {
 
     /// The members that the cluster listed when this one joined it.
     var listed: Set<UInt64> = []
+    /// The log's changes of members, from before the next one that is applied.
+    private(set) var comingChanges: [Entry] = []
     /// The last learners that were over this member's limit.
     private var refused: [Member] = []
+
+    /// `entries` are all changes in the log from the first of them on.
+    mutating func note(coming entries: [Entry], applied: UInt64) {
+        let first = entries.first?.index ?? .max
+        comingChanges = comingChanges.filter { $0.index > applied && $0.index < first } + entries
+    }
 
     mutating func noteRefusal(of change: ConfigurationChange) {
         guard var member = MemberJSON.member(change.context) else { return }
@@ -36,7 +44,7 @@ extension MemberCore {
     /// The limit of learners under which `change` ends as it did in the cluster.
     func maximumLearners(for change: ConfigurationChange, _ entry: Entry) -> Int {
         guard change.type == .addLearnerNode else { return settings.maximumLearners }
-        let stored = usingStore { applier.storedMemberIDs }
+        let stored = applier.storedMemberIDs
         // The list of another cluster tells nothing.
         let isOwnList = stored.contains(settings.memberID)
         let isListed = learners.listed.contains(change.nodeID) || isOwnList && stored.contains(change.nodeID)
@@ -49,11 +57,10 @@ extension MemberCore {
     /// etcd gives additions of one URL in one second the same ID, so a listed member may come from a later one. A learner cannot come
     /// from the addition of a voter.
     private func mayBeAddedLater(_ id: UInt64, after index: UInt64) -> Bool {
-        let stored = usingStore { applier.storedMembers }.first { $0.id == id }
-        guard index < log.lastIndex, stored != nil || learners.listed.contains(id) else { return false }
-        guard let later = try? log.entries(index + 1..<log.lastIndex + 1, maximumSize: .max) else { return true }
-        return later.contains { entry in
-            guard entry.type == .configurationChange, let change = try? ConfigurationChange(decoding: entry.data)
+        let stored = applier.storedMembers.first { $0.id == id }
+        guard stored != nil || learners.listed.contains(id) else { return false }
+        return learners.comingChanges.contains { entry in
+            guard entry.index > index, let change = try? ConfigurationChange(decoding: entry.data)
             else { return false }
             return change.nodeID == id && change.addsMember && !(stored?.isLearner == true && change.type == .addNode)
         }

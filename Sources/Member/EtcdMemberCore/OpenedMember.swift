@@ -1,4 +1,5 @@
 import EtcdConfiguration
+import EtcdConsensus
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdMembership
@@ -9,6 +10,7 @@ import EtcdWriteAheadLog
 /// A member opened from its data directory, ready to run.
 package struct OpenedMember {
     package var core: MemberCore
+    package var consensus: Consensus
     package var directory: DataDirectory
     package var log: WriteAheadLog { directory.log }
     package var snapshots: SnapshotDirectory { directory.snapshots }
@@ -30,18 +32,17 @@ package struct OpenedMember {
         needs.thresholds = surroundings.thresholds.store
         var directory = try DataDirectory.open(configuration, needs, joining: joined, comparison: comparison)
         try refuseLeftoverSingleMember(directory, configuration)
-        let core = try directory.makeCore(configuration, surroundings)
-        core.start = (
-            directory.restored.hardState.commit, directory.restored.members.voters == [directory.restored.memberID]
-        )
+        let (core, consensus) = try directory.makeCores(configuration, surroundings)
         if let survey = directory.surveyLog(for: core, configuration, on: surroundings.disk) {
-            core.archiveEntries(of: survey)
+            core.countBacklog(of: survey)
+            consensus.archiveEntries(of: survey, uselessThrough: core.appliedState.lastUselessIndex)
         }
+        core.follow(consensus.view)
         core.learners.listed = Set(directory.restored.firstPeers.map(\.id))
         core.contests.firstPeers = directory.firstPeers
         // Raft has the entries now, and frees them when it can.
         directory.restored.entries = []
-        return OpenedMember(core: core, directory: directory)
+        return OpenedMember(core: core, consensus: consensus, directory: directory)
     }
 
     /// Refuses to run a single member with the default peer URL under the settings of a larger cluster.
@@ -113,15 +114,15 @@ extension DataDirectory {
         -> LogSurvey?
     {
         let first = hardState.commit - min(hardState.commit, configuration.formerSnapshotCount)
-        guard core.archive != nil, !core.isOnlyMember, first < snapshot.metadata.index else { return nil }
+        guard core.settings.catchesUpFromWAL, !core.isOnlyMember, first < snapshot.metadata.index else { return nil }
         let end = WALSnapshot(index: snapshot.metadata.index, term: snapshot.metadata.term)
         return try? LogSurvey(from: first, to: end, in: paths.wal, on: disk)
     }
 
-    /// The core of the member that continues from this directory.
-    fileprivate func makeCore(
+    /// The two sides of the member that continues from this directory.
+    fileprivate func makeCores(
         _ configuration: MemberConfiguration, _ surroundings: MemberSurroundings
-    ) throws(StartError) -> MemberCore {
+    ) throws(StartError) -> (MemberCore, Consensus) {
         let storage = MemoryLogStorage()
         let electionTicks = configuration.electionMilliseconds / configuration.heartbeatMilliseconds
         var raftConfiguration = EtcdRaft.Configuration(
@@ -140,7 +141,7 @@ extension DataDirectory {
             try RawNode.check(storage, applied: raftConfiguration.applied)
             return try RawNode(raftConfiguration, storage: storage)
         }
-        var settings = MemberCore.Settings(
+        var settings = MemberSettings(
             memberID: memberID, electionMilliseconds: Int64(configuration.electionMilliseconds),
             electionTicks: electionTicks, quotaBytes: configuration.quotaBackendBytes,
             catchUpEntries: configuration.snapshotCatchUpEntries)
@@ -149,18 +150,24 @@ extension DataDirectory {
         settings.maximumClusterVersion = configuration.maximumClusterVersion
         settings.catchesUpFromWAL =
             surroundings.thresholds.catchesUpFromWAL
-            ?? (settings.catchUpEntries >= MemberCore.Settings.usualCatchUpEntries)
+            ?? (settings.catchUpEntries >= MemberSettings.usualCatchUpEntries)
         settings.rules = configuration.loadRules
         settings.snapshotBytes = min(
             surroundings.thresholds.snapshotBytes, StageLimits(configuration.memoryBudget).unapplied)
-        settings.inlineReads = surroundings.thresholds.inlineReads
         settings.leaseCheckpoints = configuration.leaseCheckpoints.recorded
+        let start = LogAtStart(commit: restored.hardState.commit, endsAlone: restored.members.voters == [memberID])
+        func ids(_ series: RequestIDs.Series) -> RequestIDs {
+            RequestIDs(memberID: memberID, startedAt: surroundings.unixMilliseconds, series: series)
+        }
         let core = MemberCore(
-            settings: settings,
-            raft: raft, log: storage, applier: applier, stateMachine: stateMachine, snapshot: snapshot.metadata,
-            history: history,
-            requestIDs: RequestIDs(memberID: memberID, startedAt: surroundings.unixMilliseconds, series: .member))
-        core.stages = stages
-        return core
+            settings: settings, applier: applier, inlineReads: surroundings.thresholds.inlineReads,
+            stateMachine: stateMachine, snapshot: snapshot.metadata, start: start, history: history,
+            requestIDs: ids(.member))
+        raft.lostEntries = history.lostEntries
+        let consensus = Consensus(
+            settings: settings, raft: raft, log: storage, start: start, applied: core.appliedState,
+            requestIDs: ids(.consensus))
+        (core.stages, consensus.stages) = (stages, stages)
+        return (core, consensus)
     }
 }

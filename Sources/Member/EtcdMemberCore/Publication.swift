@@ -17,24 +17,26 @@ package struct Publication: Sendable {
     }
 
     /// Proposes the attributes if that is due.
-    package mutating func proposeIfDue(_ core: MemberCore, now: Int64) {
-        guard !isDone, core.leader != 0, now >= due else { return }
-        // The versions of the cluster and of the peers decide the form of the request.
-        guard core.clusterVersion != nil, core.isLeader || core.peerVersion(core.leader) != nil else { return }
+    mutating func proposeIfDue(_ context: inout LoopContext) {
+        guard !isDone, context.raft.leader != 0, context.now >= due, context.clusterEntries.knowsVersions else {
+            return
+        }
         // The first proposals may be lost on connections that are still being made, so they are repeated soon. Later
         // ones have as much time as any request.
-        let settings = core.settings
+        let settings = context.settings
         let pause = settings.electionMilliseconds << min(requests.count, 10)
-        due = now + min(pause, settings.requestTimeout)
-        requests.append(core.publish(attributes, now: now))
+        due = context.now + min(pause, settings.requestTimeout)
+        let id = context.nextRequestID()
+        requests.append(id)
+        context.submit(context.clusterEntries.publication(of: attributes, id: id), id: id)
     }
 
     /// Whether the member became ready in the turn that returned `output`; true only once.
     ///
     /// Only a proposal of this run counts. The log may also contain the same attributes from an earlier run, but
     /// applying those shows nothing: the member may still be behind the others by any number of entries.
-    package mutating func becomesReady(_ core: MemberCore, after output: MemberCore.Output) -> Bool {
-        guard !isDone, core.applier.cluster.members[core.settings.memberID] != nil else { return false }
+    mutating func becomesReady(after output: MemberCore.Output, _ context: borrowing LoopContext) -> Bool {
+        guard !isDone, context.applier.cluster.members[context.settings.memberID] != nil else { return false }
         isDone = output.outcomes.contains { outcome in
             guard case .message = outcome.reply else { return false }
             return requests.contains(outcome.requestID)

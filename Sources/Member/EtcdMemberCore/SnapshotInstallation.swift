@@ -11,7 +11,7 @@ extension MemberCore {
     ///
     /// Requests that wait for an entry which the snapshot covers get no response, because their results are not known
     /// here.
-    func install(_ snapshot: Snapshot, _ restored: RestoredState?) throws(SnapshotInstallationError) {
+    func install(_ snapshot: Snapshot, _ state: RestoredState) throws(SnapshotInstallationError) {
         invariant(!applier.backend.isCommitting, "a snapshot is installed between two commits of the backend")
         let place = snapshot.metadata
         guard place.confState.isWhole else {
@@ -21,26 +21,17 @@ extension MemberCore {
                     + " which etcd never creates: \(place.confState)")
         }
         invariant(place.index > appliedIndex, "Raft restores only snapshots ahead of what is applied")
-        let state =
-            if let restored { restored } else {
-                try stateMachine.restore(snapshot, publisher: applier.store.publisher)
-            }
         invariant(state.index == place.index, "the state that was opened is that of another snapshot")
-        do {
-            try log.applySnapshot(snapshot)
-        } catch {
-            throw SnapshotInstallationError(description: "the snapshot at index \(place.index): \(error)")
-        }
-        archive?.forget(through: .max)
         output.membership += Self.differences(from: applier.cluster, to: state.applier.cluster)
         state.applier.auth.publish(through: applier.auth.publisher)
         state.applier.keyTree.takeWatchers(of: applier.keyTree)
         output.replaced = RestoredState(index: appliedIndex, applier: applier)
         applier = state.applier
+        applier.raftTerm = term
         history.installed(
             at: place.index, records: recordsDigest.value(of: applier), applied: applier.backend.consistentIndex)
         // The snapshot includes the effects of these entries, even of one that was half applied here.
-        route(committed.removeAll())
+        requests += [.applied(committed.removeAll()), .snapshotInstalled]
         appliedIndex = place.index
         snapshotIndex = place.index
         savedSnapshotIndex = place.index

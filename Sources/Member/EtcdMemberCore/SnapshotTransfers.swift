@@ -1,4 +1,3 @@
-import EtcdRaft
 import EtcdRaftMessages
 import EtcdRepair
 
@@ -37,6 +36,8 @@ struct SnapshotTransfers {
     /// next turn.
     var arrived: [UInt64: (base: UInt64, until: Int64?)] = [:]
 
+    var isEmpty: Bool { underWay.isEmpty && arrived.isEmpty }
+
     /// Entries after this index must be kept.
     var neededFrom: UInt64 {
         min(underWay.values.map(\.base).min() ?? .max, arrived.values.map(\.base).min() ?? .max)
@@ -47,34 +48,28 @@ extension MemberCore {
     /// The snapshot that was handed out for `member` has arrived, or was lost. Call this for every one: Raft sends
     /// nothing to that member until then.
     package func reportSnapshot(to member: UInt64, succeeded: Bool) {
-        raft.reportSnapshot(member, succeeded: succeeded)
+        requests.append(.snapshotSent(to: member, succeeded: succeeded))
         guard let transfer = transfers.underWay[member], transfer.stage == .sending else { return }
         transfers.underWay[member] = nil
         guard succeeded else { return }
         transfers.arrived[member] = (transfer.base, nil)
         // Raft knows nothing of a store for a repair, and would send another once the log is compacted up to it.
-        if transfer.repair != nil { raft.probe(member, after: transfer.base) }
+        if transfer.repair != nil { requests.append(.probe(member, after: transfer.base)) }
     }
 
-    /// Reports the snapshot, and lets an entry follow it: etcd 3.7 takes itself for far behind, and refuses to propose, until it has
-    /// applied one.
+    /// Reports the snapshot, and lets an entry follow one that Raft has asked for.
     func finishSnapshot(to member: UInt64, succeeded: Bool) {
         let transfer = transfers.underWay[member]
         reportSnapshot(to: member, succeeded: succeeded)
-        if succeeded, isLeader, transfer?.repair == nil, transfer?.message.snapshot?.metadata.index == committedIndex {
-            try? raft.propose([entryWithoutEffect()])
+        if succeeded, transfer?.repair == nil, let index = transfer?.message.snapshot?.metadata.index {
+            requests.append(.followSnapshot(at: index))
         }
     }
 
     /// The snapshot for `member` must not be sent now. It may not need one: Raft knows only what it has acknowledged.
     func withholdSnapshot(from member: UInt64) {
         reportSnapshot(to: member, succeeded: false)
-        raft.probe(member, after: log.firstIndex - 1)
-    }
-
-    /// A message to `member` was not delivered.
-    package func reportUnreachable(_ member: UInt64) {
-        raft.reportUnreachable(member)
+        requests.append(.probe(member, after: nil))
     }
 
     /// Keeps Raft's order to send a snapshot until a commit has made one.
@@ -84,7 +79,7 @@ extension MemberCore {
         let isNew = transfers.underWay[message.to] == nil
         if isBeingSent || (isNew && transfers.underWay.count >= SnapshotTransfers.limit) {
             // Raft will ask again at one of the next heartbeats.
-            raft.reportSnapshot(message.to, succeeded: false)
+            requests.append(.snapshotSent(to: message.to, succeeded: false))
             return
         }
         transfers.underWay[message.to] = SnapshotTransfers.Transfer(message: message, base: base, repair: repair)
@@ -93,7 +88,7 @@ extension MemberCore {
     /// Asks for the commit that waiting snapshots need, or hands them out if there is nothing to commit. Also stops
     /// keeping the log for snapshots that arrived long enough ago.
     func prepareSnapshots(now: Int64) {
-        guard !transfers.underWay.isEmpty || !transfers.arrived.isEmpty else { return }
+        guard !transfers.isEmpty else { return }
         for (member, held) in transfers.arrived {
             let until = held.until ?? now + SnapshotTransfers.releaseDelay
             transfers.arrived[member] = now < until ? (held.base, until) : nil

@@ -1,4 +1,5 @@
 import EtcdApplier
+import EtcdConsensus
 import EtcdDataDirectory
 import EtcdRaft
 
@@ -8,7 +9,7 @@ package struct MemberThresholds: Sendable {
     package var store = StoreThresholds()
     package var inlineReads = InlineReads()
     /// The bytes of applied entries that make a snapshot due.
-    package var snapshotBytes = MemberCore.snapshotBytes
+    package var snapshotBytes = MemberSettings.usualSnapshotBytes
     /// Raft's bytes of entries in one message, bytes handed out to be applied, and messages in flight; nil for its
     /// defaults.
     package var raft: (messageBytes: UInt64, committedBytes: UInt64, inflightMessages: Int)?

@@ -154,3 +154,9 @@ struct ChangeContext {
         }
     }
 }
+
+extension Cluster {
+    /// What to do with a member whose files are damaged.
+    package static let replacementAdvice =
+        "remove this member from its cluster and add it again with an empty data directory, or restore a backup"
+}

@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdLineage
 
 /// What a member says about its history.
 package struct HistoryReport: Codable, Equatable, Sendable {

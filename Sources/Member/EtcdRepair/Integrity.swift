@@ -1,6 +1,7 @@
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdInvariants
+import EtcdLineage
 import EtcdMVCC
 
 /// Everything that a running member does to find out whether its store is right, and to help a member whose store is not.

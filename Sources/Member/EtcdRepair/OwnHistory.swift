@@ -1,7 +1,7 @@
 import EtcdChecksum
 import EtcdDataDirectory
 import EtcdInvariants
-import EtcdMembership
+import EtcdLineage
 import EtcdRaftMessages
 
 /// What a running member knows about its own history. It follows every entry that is applied, and every snapshot of a leader.
@@ -24,10 +24,8 @@ package struct OwnHistory {
     private var members: [(index: UInt64, digest: UInt64)] = []
     private var hasCaughtUp = false
     private var labels: [Lineage] = []
-    /// The leader that has shown another history.
-    private var stranger: (id: UInt64, term: UInt64)?
     /// Who counts the only voter as a member of another cluster with its ID, if that was heard since the last change of the dispute.
-    package private(set) var claimant: UInt64?
+    package var claimant: UInt64?
 
     /// - Parameter records: the hash of leases, users and roles in the store, which has the entries up to `index`.
     package init(_ record: HistoryRecord, records: UInt64, at index: UInt64) {
@@ -56,57 +54,9 @@ package struct OwnHistory {
     /// The hash of the voters after the entry at `index`, which is applied. Nil if that is not known.
     package func members(at index: UInt64) -> UInt64? { members.last { $0.index <= index }?.digest }
 
-    /// Whether Raft may have `message`. It would mix two histories wherever their indexes and terms happen to match. So pre-votes and
-    /// probes carry their sender's lineage, and one that contradicts this member's is not heard; which of the two stops is for their
-    /// comparisons to find.
-    package mutating func follows(_ message: Message) -> Bool {
-        switch message.type {
-        case .preVote: return !isContradicted(by: message)
-        case .append where !message.context.isEmpty:
-            if isContradicted(by: message) {
-                stranger = (message.from, message.term)
-            } else if stranger?.id == message.from {
-                stranger = nil
-            }
-            if lacksOwnTerm(message, commit: message.commit) { return false }
-        // Raft would answer one that it does not need with this member's commit index.
-        case .snapshot: return !lacksOwnTerm(message, commit: message.snapshot?.metadata.index ?? 0)
-        case .readIndexResponse:
-            // A leader has all that was committed in earlier terms.
-            if let last = record.lineage.terms.last, last.number < message.term, last.last > message.index {
-                return false
-            }
-        case .append, .heartbeat: break
-        default: return true
-        }
-        return stranger?.id != message.from || stranger?.term != message.term
-    }
-
-    /// Only a term's leader commits in it. So such a message is stale, or from another run of that term with nothing to show yet.
-    private func lacksOwnTerm(_ message: Message, commit: UInt64) -> Bool {
-        record.lineage.terms.last.map { $0.number == message.term && $0.first > commit } ?? false
-    }
-
-    /// Whether the only voter must keep `message` from Raft, since it does not know the sender. A leader shows that a majority has
-    /// gone on elsewhere. A lone member may be a leftover, unless it has more than this one, which began empty.
-    package mutating func ignores(_ message: Message, members cluster: @autoclosure () -> Cluster) -> Bool {
-        switch message.type {
-        case .append, .heartbeat, .snapshot, .preVote, .vote:
-            guard cluster().members[message.from] == nil else { return false }
-        default: return false
-        }
-        let hasMore = record.lineage.origin == Lineage.empty && message.index > record.lineage.through
-        if message.type == .heartbeat || message.type == .preVote && hasMore { claimant = message.from }
-        return true
-    }
-
     package mutating func note(_ event: StoreStanding.Event) {
         record.note(event)
         if case .opposition = event { claimant = nil }
-    }
-
-    private func isContradicted(by message: Message) -> Bool {
-        message.context.withUnsafeBytes { Lineage(decoding: $0) }.map(record.lineage.contradicts) ?? false
     }
 
     /// Why the snapshot in `message` must not replace this store; nil if it may.
@@ -144,7 +94,6 @@ package struct OwnHistory {
         record.lostEntries = lostEntries
         records = [(applied, digest)]
         members = []
-        stranger = nil
         generation += 1
     }
 }

@@ -37,13 +37,15 @@ package struct SnapshotIntake {
 
     package init() {}
 
-    /// Whether Raft gets `message` now. Appends are dropped meanwhile, since a rejection would make the leader send another snapshot.
-    package mutating func passes(_ message: Message) -> Bool {
-        if message.type == .snapshot { files.insert(message.snapshotIndex) }
-        guard case .idle = state else { return message.type != .append && message.type != .snapshot }
-        if message.type == .snapshot { state = .arrived(message) }
-        return message.type != .snapshot
+    /// The snapshot in `message` waits to be compared. Raft's side passes on one at a time.
+    package mutating func arrived(_ message: Message) {
+        guard case .idle = state else { invariantFailure("a snapshot arrives before the last one is settled") }
+        files.insert(message.snapshotIndex)
+        state = .arrived(message)
     }
+
+    /// The snapshot in `message` has come with its database, and is not wanted.
+    package mutating func dropped(_ message: Message) { files.insert(message.snapshotIndex) }
 
     /// The snapshot to compare now, if one has arrived. It waits for the installation of the one before, whose store and lineage are
     /// the member's from then on.
@@ -53,11 +55,16 @@ package struct SnapshotIntake {
         return message
     }
 
-    /// Returns the snapshot that was compared.
-    package mutating func finish() -> Message {
+    /// The snapshot that is being compared.
+    package var current: Message {
         guard case .comparing(let message) = state else { invariantFailure("no snapshot is being compared") }
-        (state, compared) = (.idle, message.snapshotIndex)
         return message
+    }
+
+    /// Raft has had the verdict on ``current``.
+    package mutating func finish() {
+        compared = current.snapshotIndex
+        state = .idle
     }
 
     /// The indexes of the databases that nothing waits for any more. One that was dropped takes the room that the next needs.

@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdLineage
 
 /// What a member tells `doctor` about its store, also while it serves no clients. It names no key.
 package struct Standing: Codable, Equatable, Sendable {

@@ -1,5 +1,6 @@
 import EtcdDataDirectory
 import EtcdInvariants
+import EtcdLineage
 import EtcdMembership
 import EtcdRaftMessages
 

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdApplier
 import EtcdBackend
 import EtcdDisk
 import Synchronization

@@ -1,6 +1,7 @@
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdLineage
 import EtcdRaftMessages
 import Testing
 

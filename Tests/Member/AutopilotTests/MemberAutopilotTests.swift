@@ -1,5 +1,6 @@
 import EtcdConfiguration
 import EtcdDataDirectory
+import EtcdLineage
 import Testing
 
 @testable import EtcdAutopilot

@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdLineage
 import EtcdObjectStore
 import EtcdRaftMessages
 

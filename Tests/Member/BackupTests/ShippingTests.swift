@@ -1,3 +1,4 @@
+import EtcdLineage
 import EtcdRaftMessages
 import Testing
 

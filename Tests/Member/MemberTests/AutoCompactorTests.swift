@@ -1,6 +1,7 @@
 import EtcdConfiguration
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// When history is compacted without being asked, and how far.

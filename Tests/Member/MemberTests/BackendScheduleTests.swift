@@ -4,6 +4,7 @@ import EtcdDataDirectory
 import EtcdRaftMessages
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// When the backend is committed, and who waits for whom.
@@ -35,18 +36,18 @@ import Testing
         var (member, schedule) = try scene()
         let now = member.now
         #expect(schedule.beginIfDue(member.core, now: now) == nil, "nothing is pending")
-        #expect(schedule.deadline(of: member.core) == .max)
+        #expect(schedule.deadline(of: member.core.applier) == .max)
         try put(1, member)
         let first = try begun(schedule.beginIfDue(member.core, now: now))
         #expect(schedule.isCommitting)
         try put(1, member)
-        #expect(schedule.deadline(of: member.core) == .max, "one commit at a time")
+        #expect(schedule.deadline(of: member.core.applier) == .max, "one commit at a time")
         #expect(schedule.beginIfDue(member.core, now: now + 1_000) == nil, "one commit at a time")
         try first.job.run()
         #expect(schedule.finishCommit(first.job, of: member.core).isEmpty)
 
         // The next one waits for its time, counted from the beginning of the last, or for enough to do.
-        #expect(schedule.deadline(of: member.core) == now + 100)
+        #expect(schedule.deadline(of: member.core.applier) == now + 100)
         #expect(schedule.beginIfDue(member.core, now: now + 99) == nil)
         let second = try begun(schedule.beginIfDue(member.core, now: now + 100))
         try second.job.run()
@@ -119,43 +120,23 @@ import Testing
         #expect(try begun(schedule.beginIfDue(member.core, now: member.now)).snapshot != nil)
     }
 
-    @Test func aLeadersSnapshotWaitsForTheRunningCommitAndWhatIsBehindItForTheSnapshot() throws {
+    @Test func aLeadersSnapshotWaitsForTheRunningCommitAndLaterCommitsForTheSnapshot() throws {
         var (member, schedule) = try scene()
-        func order(_ term: UInt64, snapshot: Snapshot? = nil) -> Message {
-            var message = Message(type: .storageAppend)
-            message.term = term
-            message.snapshot = snapshot
-            return message
-        }
-        func told(_ written: BackendSchedule<String>.Written?) -> UInt64? {
-            guard case .tell(let message) = written else { return nil }
-            return message.term
-        }
         let sent = Snapshot(data: [], metadata: SnapshotMetadata(confState: ConfState(), index: 99, term: 7))
         try put(1, member)
         let commit = try begun(schedule.beginIfDue(member.core, now: member.now))
-        schedule.noteWritten([order(1), order(2, snapshot: sent), order(3)])
-        #expect(told(schedule.nextWritten()) == 1)
-        #expect(schedule.nextWritten() == nil, "the old database is being written")
+        schedule.awaitRestoration(of: sent)
+        #expect(schedule.beginRestoration() == nil, "the old database is being written")
         try commit.job.run()
         _ = schedule.finishCommit(commit.job, of: member.core)
-        guard case .restore(let snapshot) = schedule.nextWritten() else {
-            Issue.record("the snapshot may be opened now")
-            return
-        }
-        #expect(snapshot.metadata.index == 99)
+        #expect(schedule.beginRestoration() == sent)
 
-        // Until it is open nothing behind it is told, and nothing is committed to the database that goes.
-        schedule.noteWritten([order(4)])
-        #expect(schedule.nextWritten() == nil)
+        // Until it is open nothing is committed to the database that goes.
         try put(30, member)
         schedule.await("later")
         #expect(schedule.beginIfDue(member.core, now: member.now + 1_000) == nil)
-        #expect(schedule.deadline(of: member.core) == .max)
-        #expect(schedule.finishRestoration().term == 2)
-        #expect(told(schedule.nextWritten()) == 3)
-        #expect(told(schedule.nextWritten()) == 4)
-        #expect(schedule.nextWritten() == nil)
+        #expect(schedule.deadline(of: member.core.applier) == .max)
+        #expect(schedule.finishRestoration() == sent)
         let next = try begun(schedule.beginIfDue(member.core, now: member.now + 1_000))
         try next.job.run()
         #expect(schedule.finishCommit(next.job, of: member.core) == ["later"])

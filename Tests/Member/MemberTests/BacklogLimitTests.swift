@@ -1,5 +1,6 @@
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 @Suite struct BacklogLimitTests {

@@ -3,6 +3,7 @@ import EtcdMembership
 import EtcdRaftMessages
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// What must not be lost, and what must not survive, when the leader changes. The simulator found both.
@@ -12,12 +13,12 @@ import Testing
     @Test func aCandidateAsksForVotesWhenItsOwnIsOnTheDisk() throws {
         let member = try SimulatedMember(name: "a", cluster: Self.cluster)
         try member.settle()
-        member.core.campaign()
+        member.consensus.campaign()
         member.turn()
         let questions = member.messages.filter { $0.type == .preVote }
         #expect(questions.count == 2)
         for question in questions {
-            member.core.step(
+            member.step(
                 Message(type: .preVoteResponse, to: question.from, from: question.to, term: question.term))
         }
         func votes() -> [Message] { member.messages.filter { $0.type == .vote } }
@@ -28,7 +29,7 @@ import Testing
         try member.synchronizeLog()
         member.turn()
         #expect(votes().count == 2)
-        #expect(votes().allSatisfy { $0.term == member.core.term })
+        #expect(votes().allSatisfy { $0.term == member.consensus.term })
     }
 
     @Test func aRevocationThatALeaderCannotProposeIsNotKeptForTheNext() throws {
@@ -38,13 +39,13 @@ import Testing
         try trio.settle()
         let target = try #require(trio.follower).core.settings.memberID
         trio.cut = [target]
-        try leader.core.moveLeader(to: target, token: 1, now: leader.now)
+        try leader.consensus.moveLeader(to: target, token: 1, now: leader.now)
         try trio.settle()
         leader.now += 10_000
-        #expect(leader.core.revokeExpiredLeases(limit: 10, now: leader.now) == 0)
+        #expect(leader.consensus.revokeExpiredLeases(limit: 10, now: leader.now) == 0)
         // The handover is given up after an election timeout; what waited for it would be proposed now.
         for _ in 0..<12 { try trio.tick() }
-        #expect(leader.core.isLeader)
+        #expect(leader.consensus.isLeader)
         #expect(leader.core.applier.lessor.contains(7))
     }
 }

@@ -7,6 +7,7 @@ import EtcdRaftMessages
 import EtcdStoreV2
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// How a member follows the cluster's version, and what it writes at which.
@@ -16,14 +17,14 @@ import Testing
     private func member(_ version: ClusterVersion) throws -> SimulatedMember {
         let member = try SimulatedMember()
         try member.elect()
-        member.core.decideClusterVersion([version], now: member.now)
+        member.decideClusterVersion([version], now: member.now)
         try member.settle()
         return member
     }
 
     /// The kinds of the entries behind the newest snapshot, `legacy` for requests of the version-2 API.
     private func kinds(_ member: SimulatedMember) throws -> [String] {
-        let log = member.core.log
+        let log = member.consensus.log
         let first = max(log.firstIndex, try log.snapshot().metadata.index + 1)
         let entries = try log.entries(first..<log.lastIndex + 1, maximumSize: .max)
         return entries.filter { $0.type == .normal && !$0.data.isEmpty }.map { entry in
@@ -41,7 +42,7 @@ import Testing
         ])
     func attributesArePublishedAsTheClusterReadsThem(version: ClusterVersion, expected: String) throws {
         let member = try member(version)
-        member.core.publish(own, now: member.now)
+        member.publish(own, now: member.now)
         try member.settle()
         #expect(try kinds(member).last == expected)
         #expect(member.core.applier.cluster.sortedMembers.map(\.name) == ["default"])
@@ -56,11 +57,11 @@ import Testing
         let leader = try trio.elect()
         let servers: [ClusterVersion?] = [.server, .server, nil]
         // Members that start together come one after the other.
-        #expect(leader.core.decideClusterVersion(servers, now: leader.now) == nil)
-        leader.now += MemberCore.missingMembersTimeout
-        #expect(leader.core.decideClusterVersion(servers, now: leader.now) == .minimum)
+        #expect(leader.decideClusterVersion(servers, now: leader.now) == nil)
+        leader.now += ClusterEntries.missingMembersTimeout
+        #expect(leader.decideClusterVersion(servers, now: leader.now) == .minimum)
         try trio.settle()
-        for member in trio.members where member !== missing { member.core.publish(own, now: member.now) }
+        for member in trio.members where member !== missing { member.publish(own, now: member.now) }
         try trio.settle()
         #expect(try kinds(leader) == ["clusterVersionSet", "clusterMemberAttrSet", "clusterMemberAttrSet"])
         for member in trio.members where member !== missing {
@@ -80,7 +81,7 @@ import Testing
         let member = try member(.server)
         func propose(_ entry: (UInt64) -> [UInt8]) throws {
             let id = member.core.nextRequestID()
-            member.core.propose([(id, entry(id))], now: member.now)
+            member.consensus.propose([(id, entry(id))], now: member.now)
             try member.settle()
         }
         let memberID = member.core.settings.memberID
@@ -93,7 +94,7 @@ import Testing
             return request.encoded
         }
         #expect(!member.core.needsSnapshot, "members of this kind read it")
-        _ = try member.core.addMember(
+        _ = try member.consensus.addMember(
             peerURLs: ["http://127.0.0.1:9"], isLearner: true, unixSeconds: 7, now: member.now)
         try member.settle()
         #expect(member.core.needsSnapshot)
@@ -108,11 +109,11 @@ import Testing
     func aMemberWritesWhatItsOldestPeerReads(applied: Int, peer: Int, expected: String) throws {
         let trio = try Trio(seed: 1)
         let leader = try trio.elect()
-        leader.core.decideClusterVersion([ClusterVersion(3, applied)], now: leader.now)
+        leader.decideClusterVersion([ClusterVersion(3, applied)], now: leader.now)
         try trio.settle()
         let oldest = try #require(trio.follower).core.settings.memberID
         leader.core.peerVersion = { $0 == oldest ? ClusterVersion(3, peer) : .server }
-        leader.core.publish(own, now: leader.now)
+        leader.publish(own, now: leader.now)
         try trio.settle()
         #expect(try kinds(leader).last == expected)
     }
@@ -123,17 +124,17 @@ import Testing
         let trio = try Trio(seed: 1)
         let leader = try trio.elect()
         let id = leader.core.nextRequestID()
-        leader.core.propose([(id, ClusterRequest.version(old).entry(id: id, as: .storeV2))], now: leader.now)
+        leader.consensus.propose([(id, ClusterRequest.version(old).entry(id: id, as: .storeV2))], now: leader.now)
         try trio.settle()
         #expect(trio.members.allSatisfy { !$0.core.needsSnapshot && $0.core.clusterVersion == old })
-        leader.core.decideClusterVersion([.server, .server, .server], now: leader.now)
+        leader.decideClusterVersion([.server, .server, .server], now: leader.now)
         leader.put("a", "1")
         try trio.settle()
         for member in trio.members {
             #expect(member.core.clusterVersion == .server && member.core.needsSnapshot)
             try member.commitNow(withSnapshot: true)
             #expect(!member.core.needsSnapshot)
-            let log = member.core.log
+            let log = member.consensus.log
             let kept = try log.entries(log.firstIndex..<log.lastIndex + 1, maximumSize: .max)
             #expect(kept.count == 2, "the version and the write, which others may still need")
         }
@@ -145,9 +146,9 @@ import Testing
 
     private func downgrade(_ member: SimulatedMember, to target: ClusterVersion?) throws {
         let id = member.core.nextRequestID()
-        member.core.propose([(id, member.core.downgradeEntry(target, id: id, own))], now: member.now)
+        member.consensus.propose([(id, member.core.clusterEntries.downgrade(to: target, id: id, own))], now: member.now)
         try member.settle()
-        member.core.decideClusterVersion([.server], now: member.now)
+        member.decideClusterVersion([.server], now: member.now)
         try member.settle()
     }
 
@@ -155,9 +156,11 @@ import Testing
         let member = try member(.server)
         #expect(try stored(.meta, MetaKey.storageVersion, member) == ClusterVersion.server.description)
         #expect(!member.core.needsSnapshot)
-        #expect(try member.core.checkDowngrade(to: "3.4") == ClusterVersion(3, 4))
+        #expect(try member.core.clusterEntries.checkDowngrade(to: "3.4") == ClusterVersion(3, 4))
         try downgrade(member, to: ClusterVersion(3, 4))
-        #expect(throws: EtcdError.invalidDowngradeTargetVersion) { try member.core.checkDowngrade(to: "3.4") }
+        #expect(throws: EtcdError.invalidDowngradeTargetVersion) {
+            try member.core.clusterEntries.checkDowngrade(to: "3.4")
+        }
 
         // The log has entries that 3.4 does not know until a snapshot lies behind them.
         #expect(member.core.clusterVersion == ClusterVersion(3, 4))
@@ -175,18 +178,18 @@ import Testing
         // It stays there over restarts, until it is told otherwise.
         try member.restart()
         try member.elect()
-        member.core.decideClusterVersion([.server], now: member.now)
+        member.decideClusterVersion([.server], now: member.now)
         try member.settle()
         #expect(member.core.clusterVersion == ClusterVersion(3, 4))
         // The entry must not bring back what an earlier run has published.
-        member.core.publish(PublishedAttributes(name: "earlier", clientURLs: []), now: member.now)
+        member.publish(PublishedAttributes(name: "earlier", clientURLs: []), now: member.now)
         try member.settle()
         member.loop.take(request: .downgrade(.cancel) { _ in })
         try member.settle()
         #expect(try kinds(member).allSatisfy { $0 == "legacy" }, "3.4 has to read that the way back is given up")
         #expect(member.core.applier.cluster.downgradeTarget == nil)
         #expect(member.core.applier.cluster.sortedMembers.map(\.clientURLs) == [["http://localhost:2379"]])
-        member.core.decideClusterVersion([.server], now: member.now)
+        member.decideClusterVersion([.server], now: member.now)
         try member.settle()
         #expect(member.core.clusterVersion == .server)
     }
@@ -196,7 +199,7 @@ import Testing
         try member.elect()
         let next = ClusterVersion(ClusterVersion.server.major, ClusterVersion.server.minor + 1)
         let id = member.core.nextRequestID()
-        member.core.propose([(id, ClusterRequest.version(next).entry(id: id, as: .own))], now: member.now)
+        member.consensus.propose([(id, ClusterRequest.version(next).entry(id: id, as: .own))], now: member.now)
         try member.settle()
         #expect(member.refusal != nil)
         try member.commitNow()
@@ -218,7 +221,7 @@ import Testing
         var logs: [[Entry]] = []
         for name in ["a", "b", "c"] {
             let member = try SimulatedMember(name: name, cluster: Self.cluster)
-            let log = member.core.log
+            let log = member.consensus.log
             logs.append(try log.entries(1..<log.lastIndex + 1, maximumSize: .max))
         }
         #expect(logs[0].count == 3 && logs[0].allSatisfy { $0.term == 1 && $0.type == .configurationChange })
@@ -236,11 +239,11 @@ import Testing
             name: "b", cluster: Self.cluster, arguments: ["--initial-cluster-state", "existing"],
             joining: (running, own))
         #expect(member.core.settings.memberID == own.id && member.opened.clusterID == 77)
-        #expect(member.core.log.lastIndex == 0 && member.core.confState.voters.isEmpty)
+        #expect(member.consensus.log.lastIndex == 0 && member.core.confState.voters.isEmpty)
         #expect(member.opened.directory.firstPeers.map(\.id) == members.filter { $0.name != "b" }.map(\.id).sorted())
         for _ in 0..<100 { member.tick() }
         try member.settle()
-        #expect(member.core.term == 0, "a member without a cluster starts no election")
+        #expect(member.consensus.term == 0, "a member without a cluster starts no election")
         try member.restart()
         #expect(member.opened.memberID == own.id)
     }
@@ -264,10 +267,10 @@ import Testing
             ConfigurationChange(nodeID: 11, context: twin),
         ]
         for case let change? in earlierChange == "all" ? all : [changes[earlierChange]] {
-            _ = try member.core.raft.proposeConfigurationChange(change, followedBy: nil)
+            _ = try member.consensus.raft.proposeConfigurationChange(change, followedBy: nil)
             try member.settle()
         }
-        let (term, index) = (member.core.term, member.core.log.lastIndex + 1)
+        let (term, index) = (member.consensus.term, member.consensus.log.lastIndex + 1)
         let put = Requests.put("a", "1").withUnsafeBytes { LogEntry.encode(.put, request: $0, id: index) }
         try member.opened.log.append([Entry(term: term, index: index, type: .normal, data: put)])
         try member.opened.log.synchronize()
@@ -283,7 +286,7 @@ import Testing
         try member.settle()
         if withSnapshot { try member.commitNow(withSnapshot: true) }
         // Uncommitted: nobody else answers.
-        let log = member.core.log
+        let log = member.consensus.log
         try member.opened.log.append([Entry(term: 1, index: log.lastIndex + 1, type: .normal, data: [])])
         try member.opened.log.synchronize()
         try member.stop()
@@ -294,7 +297,7 @@ import Testing
         try forced.elect()
         forced.take(.removedByPeers)
         try forced.settle()
-        #expect(forced.core.isLeader && !forced.stopsAsRemoved)
+        #expect(forced.consensus.isLeader && !forced.stopsAsRemoved)
         #expect(forced.core.confState.voters == [forced.core.settings.memberID])
         #expect(forced.core.applier.cluster.sortedMembers.map(\.name) == ["b"])
         #expect(forced.core.applier.cluster.removed.count == 2)

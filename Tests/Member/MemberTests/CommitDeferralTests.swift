@@ -1,6 +1,7 @@
 import EtcdRaftMessages
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Which of Raft's orders may wait for the next entries, on a follower that has acknowledged entries 1 and 2 of term 3.

@@ -6,6 +6,7 @@ import EtcdRepair
 import EtcdWireFormat
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 private func etcd(_ release: String) -> PeerRules { .etcd(PatchRelease(release)!) }
@@ -168,17 +169,17 @@ private func ours(_ rulings: Ruling..., knownFrom: UInt64 = 1) -> PeerRules {
 
     @Test func aJoinerGetsTheLogOnlyFromWhoHasAppliedAllOfItWithoutAContest() throws {
         let scene = try Scene()
-        #expect(scene.member.core.firstAvailableIndex == 1)
+        #expect(scene.member.consensus.firstAvailableIndex == 1)
         try scene.tell([ours(), ours()], others: ours())
         scene.member.put("more", "")
         try scene.trio.settle()
-        #expect(scene.member.core.firstAvailableIndex == 2)
+        #expect(scene.member.consensus.firstAvailableIndex == 2)
 
         let alone = try SimulatedMember()
         try alone.elect()
-        #expect(alone.core.firstAvailableIndex == 1)
+        #expect(alone.consensus.firstAvailableIndex == 1)
         try alone.restart()
         try alone.elect()
-        #expect(alone.core.firstAvailableIndex == 2)
+        #expect(alone.consensus.firstAvailableIndex == 2)
     }
 }

@@ -13,6 +13,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdBackend
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// One member under a random load whose power goes at random moments, and beside it what must hold. Its loop decides
@@ -87,7 +88,7 @@ struct CrashRun {
     }
 
     private static func entries(of member: SimulatedMember) throws -> [Entry] {
-        let log = member.core.log
+        let log = member.consensus.log
         return try log.entries(log.firstIndex..<log.lastIndex + 1, maximumSize: .max)
     }
 
@@ -133,7 +134,7 @@ struct CrashRun {
         let findings = try Check.findings(in: member.core.applier.backend.database)
         #expect(findings == [], "seed \(seed): the database is damaged")
         try checkLeases()
-        mix(UInt64(bitPattern: member.store.currentRevision), member.core.log.lastIndex)
+        mix(UInt64(bitPattern: member.store.currentRevision), member.consensus.log.lastIndex)
         if chance(2) {
             member.disk.faults.powerLoss = nil
             try settleAndVerify()
@@ -170,7 +171,7 @@ struct CrashRun {
     private mutating func read() {
         lastTicket += 1
         reads[lastTicket] = newestAcknowledged
-        member.take(.reads(MemberLoop.Reads(origin: 0, ticket: lastTicket, count: 1, arrival: 0)))
+        member.take(.reads(ConsensusLoop.Reads(origin: 0, ticket: lastTicket, count: 1, arrival: 0)))
     }
 
     private mutating func send(_ kind: RaftRequestView.Kind, _ bytes: [UInt8], as request: Request = .other) {
@@ -248,7 +249,7 @@ struct CrashRun {
     /// Gives the twin the entries that the member has applied; returns the answers.
     private mutating func feedTwin() throws -> [UInt64: [UInt8]] {
         var replies: [UInt64: [UInt8]] = [:]
-        twin.applier.raftTerm = member.core.term
+        twin.applier.raftTerm = member.consensus.term
         while twin.applied < member.core.appliedIndex {
             let position = Int(twin.applied)
             let entry = try #require(position < log.entries.count ? log.entries[position] : nil)
@@ -263,13 +264,13 @@ struct CrashRun {
     /// After a start: what is in the log was ordered, and what was applied is there.
     private func checkLog() throws {
         let found = try Self.entries(of: member)
-        #expect(member.core.log.lastIndex >= twin.applied, "seed \(seed): an applied entry is gone")
+        #expect(member.consensus.log.lastIndex >= twin.applied, "seed \(seed): an applied entry is gone")
         for entry in found {
             let position = Int(entry.index - 1)
             let ordered = log.entries.indices.contains(position) ? log.entries[position] : nil
             #expect(entry == ordered, "seed \(seed): an entry that nobody proposed")
         }
-        log.entries.removeSubrange(Int(min(UInt64(log.entries.count), member.core.log.lastIndex))...)
+        log.entries.removeSubrange(Int(min(UInt64(log.entries.count), member.consensus.log.lastIndex))...)
     }
 
     private func checkLeases() throws {

@@ -3,6 +3,7 @@ import EtcdRaftMessages
 import TestSupport
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Starts with a database that has applied more than the log holds, or than it calls committed.
@@ -32,7 +33,7 @@ import Testing
     /// The member leads alone and writes on, and after a restart a new member gets all that it has.
     private func checkHandsOn(_ contents: [String: String], _ member: SimulatedMember) throws {
         try member.elect()
-        #expect(member.core.isLeader && member.core.applier.storedMembers.count == 1)
+        #expect(member.consensus.isLeader && member.core.applier.storedMembers.count == 1)
         member.put("after", "1")
         try member.restart()
         var trio = Trio(of: [member])
@@ -64,7 +65,7 @@ import Testing
             member.tick()
             try member.settle()
         }
-        #expect(!member.core.isLeader && member.core.confState.voters.count == 3)
+        #expect(!member.consensus.isLeader && member.core.confState.voters.count == 3)
     }
 
     /// Its removal may be in its database, or only in its log.
@@ -73,7 +74,7 @@ import Testing
         let trio = try Trio(seed: 1, arguments: Self.lenient)
         let leader = try trio.elect()
         let earlier = try DirectoryImage(of: leader)
-        _ = try leader.core.removeMember(leader.core.settings.memberID, now: leader.now)
+        _ = try leader.consensus.removeMember(leader.core.settings.memberID, now: leader.now)
         try trio.settle()
         // A former leader gets up to an election timeout to pass on its writes.
         for _ in 0..<leader.core.settings.electionTicks where leader.core.applier.cluster.removed.isEmpty {
@@ -112,7 +113,7 @@ import Testing
         if isForced {
             try checkHandsOn(["instead": "1"], try image.start(Self.force))
         } else {
-            #expect(try image.start().core.committedIndex < applied)
+            #expect(try image.start().consensus.committedIndex < applied)
         }
     }
 
@@ -131,7 +132,7 @@ import Testing
         if hasShortLog { image.takeLog(of: earlier) }
         let member = try image.start(Self.force)
         try member.elect()
-        #expect(member.core.isLeader && member.core.confState.voters == [learner.core.settings.memberID])
+        #expect(member.consensus.isLeader && member.core.confState.voters == [learner.core.settings.memberID])
         #expect(try member.contents() == contents)
     }
 
@@ -155,9 +156,9 @@ import Testing
         for _ in 0..<2 {
             member.crash(random: &random)
             try member.reopen()
-            #expect(member.core.committedIndex == applied)
+            #expect(member.consensus.committedIndex == applied)
         }
         try member.elect()
-        #expect(member.core.isLeader)
+        #expect(member.consensus.isLeader)
     }
 }

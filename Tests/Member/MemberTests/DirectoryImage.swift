@@ -4,6 +4,7 @@ import EtcdStoreV2
 import TestSupport
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// The files of a stopped member, to be changed and put on new disks.
@@ -84,8 +85,8 @@ extension Trio {
         let leader = try elect()
         let url = "http://127.0.0.1:9"
         // The time is part of the id, which must not be that of a learner that was removed.
-        let time = Int64(leader.core.committedIndex)
-        _ = try leader.core.addMember(peerURLs: [url], isLearner: true, unixSeconds: time, now: leader.now)
+        let time = Int64(leader.consensus.committedIndex)
+        _ = try leader.consensus.addMember(peerURLs: [url], isLearner: true, unixSeconds: time, now: leader.now)
         try settle()
         let cluster = leader.core.applier.cluster
         let own = try #require(cluster.sortedMembers.first { $0.peerURLs == [url] })
@@ -101,7 +102,7 @@ extension Trio {
     mutating func shrinkToLeader() throws {
         let leader = try elect()
         for other in members where other !== leader {
-            _ = try leader.core.removeMember(other.core.settings.memberID, now: leader.now)
+            _ = try leader.consensus.removeMember(other.core.settings.memberID, now: leader.now)
             try settle()
             members.removeAll { $0 === other }
         }
@@ -114,6 +115,6 @@ extension SimulatedMember {
         var request = StoreV2Request(.put, path: Array(path.utf8))
         request.id = core.nextRequestID()
         request.value = Array(value.utf8)
-        core.propose([(request.id, request.encoded)], now: now)
+        consensus.propose([(request.id, request.encoded)], now: now)
     }
 }

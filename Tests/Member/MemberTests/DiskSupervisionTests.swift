@@ -4,6 +4,7 @@ import EtcdDisk
 import Glibc
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// What becomes of a leader whose disk stalls or fails.
@@ -20,7 +21,7 @@ import Testing
         let start = first.now
         for _ in 0..<2 { try trio.tick() }
         first.put("waits", "1")
-        while first.core.isLeader && first.now - start < 5_000 { try trio.tick() }
+        while first.consensus.isLeader && first.now - start < 5_000 { try trio.tick() }
         #expect(first.now - start <= 2 * first.core.settings.electionMilliseconds + SimulatedMember.heartbeat)
         let second = try trio.elect()
         #expect(first.diskNotices == [.stalled(milliseconds: 1000)])
@@ -34,13 +35,13 @@ import Testing
 
         // It neither votes for itself nor leads again until its disk answers; then it goes on as a follower.
         for _ in 0..<50 { try trio.tick() }
-        #expect(first.core.leader == id(second))
+        #expect(first.consensus.leader == id(second))
         first.diskStalls = false
         for _ in 0..<3 { try trio.tick() }
         #expect(first.diskNotices.last == .answering)
         #expect(try first.contents() == ["a": "1", "b": "1", "waits": "1"])
         #expect(first.takeReply(request) != nil)
-        #expect(!first.core.isLeader)
+        #expect(!first.consensus.isLeader)
     }
 
     @Test func renewalsDoNotWaitForTheDiskOfAFormerLeader() throws {
@@ -53,7 +54,7 @@ import Testing
         try trio.settle()
         first.take(.renewals([Renewal(lease: 7, caller: nil, reply: .client(origin: 0, ticket: 1))]))
         for _ in 0..<25 { try trio.tick() }
-        let asked = first.errands.compactMap { errand -> UInt64? in
+        let asked = first.raftErrands.compactMap { errand -> UInt64? in
             if case .ask(let member, .leases, _) = errand.work { member.id } else { nil }
         }
         #expect(Set(asked) == [id(try trio.elect())])
@@ -69,10 +70,10 @@ import Testing
         // A grant that will be refused holds no revocation up.
         leader.propose(.leaseGrant, Requests.grant(7, ttl: 60))
         try trio.settle()
-        #expect(leader.core.revokeExpiredLeases(limit: 10, now: start + 3_000) == 1)
+        #expect(leader.consensus.revokeExpiredLeases(limit: 10, now: start + 3_000) == 1)
         leader.propose(.leaseGrant, Requests.grant(7, ttl: 60))
         try trio.settle()
-        #expect(leader.core.revokeExpiredLeases(limit: 10, now: start + 7_000) == 0)
+        #expect(leader.consensus.revokeExpiredLeases(limit: 10, now: start + 7_000) == 0)
         for member in trio.members { member.diskStalls = false }
         try trio.settle()
         #expect(leader.core.applier.lessor.contains(7))
@@ -83,19 +84,19 @@ import Testing
     func aLeaderStaysWhileAllDisksAreSlow(ticksOfWrite: Int) throws {
         let trio = try Trio(seed: 7)
         let first = try trio.elect()
-        let term = first.core.term
+        let term = first.consensus.term
         for token in 1...4 as ClosedRange<UInt64> {
             for member in trio.members { member.diskStalls = true }
             let request = first.put("a", "\(token)")
             try trio.settle()
             for _ in 0..<ticksOfWrite { try trio.tick() }
-            first.core.read(token)
+            first.consensus.read(token)
             try trio.settle()
             for member in trio.members { member.diskStalls = false }
             try trio.settle()
             #expect(first.takeReply(request) != nil && first.readyReads.last == token)
         }
-        #expect(first.core.isLeader && first.core.term == term)
+        #expect(first.consensus.isLeader && first.consensus.term == term)
     }
 
     /// Members by their places, the leader first: the links between followers that are down, and who may lead after its stall.
@@ -114,7 +115,7 @@ import Testing
         for _ in 0..<40 { try trio.tick() }
         first.diskStalls = false
         for _ in 0..<5 { try trio.tick() }
-        #expect(leaders.contains { members[$0].core.isLeader && first.core.leader == id(members[$0]) })
+        #expect(leaders.contains { members[$0].consensus.isLeader && first.consensus.leader == id(members[$0]) })
     }
 
     @Test(arguments: [15, 25, 100])
@@ -122,14 +123,14 @@ import Testing
         var trio = try Trio(seed: 7)
         let first = try trio.elect()
         for _ in 0..<3 { try trio.tick() }
-        let term = first.core.term
+        let term = first.consensus.term
         trio.cutLinks = [Set(trio.members.filter { $0 !== first }.map(id))]
         first.diskStalls = true
         first.put("a", "1")
         for _ in 0..<ticksOfStall { try trio.tick() }
         first.diskStalls = false
         for _ in 0..<30 { try trio.tick() }
-        #expect(trio.members.allSatisfy { $0.core.leader == id(first) && $0.core.term == term })
+        #expect(trio.members.allSatisfy { $0.consensus.leader == id(first) && $0.consensus.term == term })
     }
 
     /// Members by their places, the leader first: whose disks stall, and whom the leader cannot reach.
@@ -157,12 +158,12 @@ import Testing
     func writesThatWaitForATransferNeitherDefeatItNorWaitInVain(vote: Int, retry: Int?, end: Int) throws {
         let trio = try Trio(seed: 7)
         let first = try trio.elect()
-        let (others, term) = (trio.members.filter { $0 !== first }, first.core.term)
+        let (others, term) = (trio.members.filter { $0 !== first }, first.consensus.term)
         let (target, third) = (others[0], others[1])
         first.actsUnasked = true
         for _ in 0..<5 { try trio.tick() }
         target.diskStalls = true
-        try first.core.moveLeader(to: id(target), token: 1, now: first.now)
+        try first.consensus.moveLeader(to: id(target), token: 1, now: first.now)
         try trio.settle()
         _ = first.request(.put, Requests.put("own", "1"), ticket: 1)
         let forwarded = third.put("forwarded", "1")
@@ -177,8 +178,8 @@ import Testing
                 #expect(throws: EtcdError(.unknown, "raft proposal dropped")) { try first.answers.first?.reply.get() }
             }
         }
-        #expect((vote < end ? target : first).core.isLeader)
-        #expect(first.core.term == term + (vote < end ? 1 : 0))
+        #expect((vote < end ? target : first).consensus.isLeader)
+        #expect(first.consensus.term == term + (vote < end ? 1 : 0))
         #expect(third.takeReply(forwarded) != nil)
         #expect(try third.contents()["own"] == (retry == nil ? nil : "1"))
     }
@@ -192,7 +193,7 @@ import Testing
         for _ in 0..<50 { try trio.tick() }
         first.diskStalls = false
         for _ in 0..<30 { try trio.tick() }
-        #expect(first.core.leader == 0 && first.takeReply(request) == nil)
+        #expect(first.consensus.leader == 0 && first.takeReply(request) == nil)
     }
 
     /// Members by their places, the leader first: whose `db` stalls, and who leads in the end.
@@ -202,7 +203,7 @@ import Testing
         thresholds.stages = .small(uncommitted: 2_000)
         let trio = try Trio(seed: 7, thresholds: thresholds)
         let first = try trio.elect()
-        let (members, term) = ([first] + trio.members.filter { $0 !== first }, first.core.term)
+        let (members, term) = ([first] + trio.members.filter { $0 !== first }, first.consensus.term)
         for member in members { member.actsUnasked = true }
         for place in stalled { members[place].databaseStalls = true }
         for _ in 0..<160 {
@@ -210,15 +211,15 @@ import Testing
             try trio.tick()
         }
         #expect(trio.leader === members[last])
-        #expect(first.core.term == term + (last == 0 ? 0 : 1))
+        #expect(first.consensus.term == term + (last == 0 ? 0 : 1))
     }
 
     @Test func aLeaderWhoseDiskFailsPassesOverADeadMember() throws {
         var trio = try Trio(seed: 7, names: (0..<5).map { "m\($0)" })
         let first = try trio.elect()
-        trio.cut = [try #require(first.core.bestFollower)]
-        first.core.peerActiveSince = { [cut = trio.cut] in cut.contains($0) ? nil : .min }
-        first.core.diskFailed()
+        trio.cut = [try #require(first.consensus.bestFollower)]
+        first.peerActiveSince = { [cut = trio.cut] in cut.contains($0) ? nil : .min }
+        first.consensus.diskFailed()
         try trio.settle()
         #expect(trio.leader != nil && trio.leader !== first)
     }
@@ -232,7 +233,7 @@ import Testing
             member.tick()
             try member.settle()
         }
-        #expect(member.core.isLeader)
+        #expect(member.consensus.isLeader)
         #expect(member.diskNotices == [.stalled(milliseconds: 1000)])
         #expect(member.takeReply(request) == nil)
         member.diskStalls = false
@@ -253,9 +254,9 @@ import Testing
             try first.synchronizeLog()
         }
         first.diskStalls = true
-        first.core.diskFailed()
+        first.consensus.diskFailed()
         try trio.settle()
-        #expect(!first.core.isLeader)
+        #expect(!first.consensus.isLeader)
         #expect(first.takeReply(request) == nil)
         let second = try #require(trio.leader)
         #expect(first.diskNotices == [.handingOver(to: id(second))], "nobody waits for a disk that has failed")

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// When a member does what nobody asks for.
@@ -12,12 +13,12 @@ import Testing
 
     @Test func eachDutyHasItsInterval() {
         var timers = DutyTimers(DutyTimers.Intervals(heartbeat: 100), now: 1_000)
-        #expect(due(&timers, at: 1_000) == [.tick(due: 1_000), .leases, .purge])
+        #expect(due(&timers, at: 1_000) == [.tick, .expiry, .purge])
         #expect(timers.deadline(compacts: false) == 1_100)
         #expect(due(&timers, at: 1_099) == [])
-        #expect(due(&timers, at: 1_100) == [.tick(due: 1_100)])
+        #expect(due(&timers, at: 1_100) == [.tick])
         // What comes late is done once, and the interval counts from then on.
-        #expect(due(&timers, at: 31_007) == [.tick(due: 1_200), .leases, .purge])
+        #expect(due(&timers, at: 31_007) == [.tick, .expiry, .purge])
         #expect(timers.deadline(compacts: false) == 31_107)
     }
 

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// What the flags of elections bring about: `--pre-vote`, `--initial-election-tick-advance`.
@@ -22,19 +23,19 @@ import Testing
         let careful = try alone(ticks: 200)
         #expect(careful.messages.contains { $0.type == .preVote })
         #expect(!careful.messages.contains { $0.type == .vote })
-        #expect(careful.core.term == 1)
+        #expect(careful.consensus.term == 1)
         let bold = try alone(ticks: 200, "--pre-vote=false")
         #expect(!bold.messages.contains { $0.type == .preVote })
         #expect(bold.messages.contains { $0.type == .vote })
         // An election comes after ten to twenty ticks.
-        #expect(bold.core.term > 9)
+        #expect(bold.consensus.term > 9)
     }
 
     /// Ticks until a member that has just started stands for election.
     private func wait(seed: UInt64, isAdvanced: Bool) throws -> Int {
         let member = try SimulatedMember(name: "a", cluster: Self.cluster, seed: seed)
         try member.settle()
-        if isAdvanced { member.core.advanceFirstElection() }
+        if isAdvanced { member.consensus.advanceFirstElection() }
         var ticks = 0
         repeat {
             member.tick()

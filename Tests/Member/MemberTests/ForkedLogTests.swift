@@ -1,6 +1,7 @@
 import EtcdRaftMessages
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// A term has had two leaders, and a follower has an entry of the one that is not committed yet.
@@ -12,8 +13,8 @@ import Testing
         let trio = try Trio(seed: 1)
         let leader = try trio.elect()
         try trio.settle()
-        let followers = trio.members.filter { !$0.core.isLeader }
-        let (term, last) = (leader.core.term, leader.core.log.lastIndex)
+        let followers = trio.members.filter { !$0.consensus.isLeader }
+        let (term, last) = (leader.consensus.term, leader.consensus.log.lastIndex)
         func append(to member: SimulatedMember, after index: UInt64, _ data: [[UInt8]], context: [UInt8] = []) throws {
             var message = Message(type: .append, to: member.core.settings.memberID, term: term, context: context)
             (message.from, message.index, message.logTerm) = (leader.core.settings.memberID, index, term)
@@ -29,7 +30,8 @@ import Testing
         switch sign {
         case .entry: try append(to: followers[0], after: last, [theirs])
         case .probe:
-            try append(to: followers[0], after: last + 1, [], context: followers[1].core.checksum(ofEntryAt: last + 1))
+            try append(
+                to: followers[0], after: last + 1, [], context: followers[1].consensus.checksum(ofEntryAt: last + 1))
         }
         #expect((followers[0].end != nil) == isForked)
         #expect(followers[0].core.appliedIndex == last)
@@ -40,19 +42,19 @@ import Testing
         var trio = try Trio(seed: 1)
         let first = try trio.elect()
         try trio.settle()
-        let behind = try #require(trio.follower).core
+        let behind = try #require(trio.follower).consensus
         trio.cut = [behind.settings.memberID]
         first.put("key", "value")
         try trio.settle()
         try first.stop()
         try first.reopen()
         let leader = try trio.elect()
-        var response = Message(type: .appendResponse, to: leader.core.settings.memberID, term: leader.core.term)
+        var response = Message(type: .appendResponse, to: leader.core.settings.memberID, term: leader.consensus.term)
         (response.from, response.index) = (behind.settings.memberID, behind.committedIndex)
         leader.take(.messages([response]))
         leader.turn()
         let append = try #require(leader.messages.first { $0.type == .append && $0.to == response.from })
-        #expect(append.index == response.index && !leader.core.raft.isProbing(response.from))
+        #expect(append.index == response.index && !leader.consensus.raft.isProbing(response.from))
         let checksum = behind.checksum(ofEntryAt: append.index)
         #expect(!checksum.isEmpty && Array(append.context.suffix(checksum.count)) == checksum)
     }
@@ -64,8 +66,8 @@ import Testing
         let forced = try #require(trio.follower)
         leader.put("key", "value")
         try trio.settle()
-        let (term, last) = (leader.core.term, forced.core.log.lastIndex)
-        forced.core.start = (commit: last + 1, isOnlyVoter: true)
+        let (term, last) = (leader.consensus.term, forced.consensus.log.lastIndex)
+        forced.consensus.start = LogAtStart(commit: last + 1, endsAlone: true)
         var message = Message(type: .append, to: forced.core.settings.memberID, term: term)
         (message.from, message.index, message.logTerm) = (leader.core.settings.memberID, last - 1, term)
         message.entries = [Entry(term: term, index: last, data: [2])]

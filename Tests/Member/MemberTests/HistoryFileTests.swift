@@ -1,5 +1,6 @@
 import EtcdBolt
 import EtcdDisk
+import EtcdLineage
 import Testing
 
 @testable import EtcdDataDirectory

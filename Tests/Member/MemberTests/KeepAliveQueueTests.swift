@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdConsensus
 import EtcdMemberCore
 import Testing
 

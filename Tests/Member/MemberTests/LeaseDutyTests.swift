@@ -2,6 +2,7 @@ import EtcdLease
 import EtcdMembership
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// The time that leases have left over changes of leader.
@@ -15,7 +16,7 @@ import Testing
         for tick in 1...seconds * 10 {
             try trio.tick()
             guard tick % 5 == 0 else { continue }
-            for member in trio.members { member.core.checkpointLeases(limit: 100, now: member.now) }
+            for member in trio.members { member.consensus.checkpointLeases(limit: 100, now: member.now) }
             try trio.settle()
         }
     }
@@ -23,7 +24,7 @@ import Testing
     private func start(version: ClusterVersion, seed: UInt64, _ arguments: [String]) throws -> (Trio, SimulatedMember) {
         let trio = try Trio(seed: seed, arguments: arguments)
         let leader = try trio.elect()
-        leader.core.decideClusterVersion([version, version, version], now: leader.now)
+        leader.decideClusterVersion([version, version, version], now: leader.now)
         leader.propose(.leaseGrant, Requests.grant(7, ttl: 300))
         try trio.settle()
         return (trio, leader)
@@ -46,7 +47,7 @@ import Testing
         // A renewal counts only once the checkpoint is forgotten everywhere.
         let renewal = try second.core.applier.lessor.renew(id: 7, now: second.now)
         #expect(renewal.ttl == 300 && renewal.clearsCheckpoint)
-        let id = second.core.clearCheckpoints(of: [7], now: second.now)
+        let id = second.consensus.clearCheckpoints(of: [7], now: second.now)
         trio.cut = []
         try pass(1, trio)
         #expect(second.takeReply(id) != nil)

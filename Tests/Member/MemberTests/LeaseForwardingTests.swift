@@ -1,6 +1,7 @@
 import EtcdAPI
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// How a follower takes questions about leases to its leader. Requests time out after 7 s; a batch is sent again after 2 s.
@@ -251,8 +252,8 @@ import Testing
         let script = try leader()
         try script.play(["pass 1000"])
         var answered: [[Bool]] = []
-        let then = LoopAction.calling { (answers: [LeaseAnswer]) in answered.append(answers.map(\.isConclusive)) }
-        script.loop.perform(.renewals(.questions(asked.map { LeaseQuestion(.renewal, $0) }, then: then)))
+        let then = ConsensusAction.calling { (answers: [LeaseAnswer]) in answered.append(answers.map(\.isConclusive)) }
+        script.raftLoop.perform(.renewals(.questions(asked.map { LeaseQuestion(.renewal, $0) }, then: then)))
         #expect(answered.isEmpty == !asked.contains(7))
         try script.play(["pass 200"])
         #expect(answered == [conclusive])

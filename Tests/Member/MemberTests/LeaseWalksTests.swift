@@ -1,6 +1,7 @@
 import EtcdAuth
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Each renewal is named by its user and its lease.

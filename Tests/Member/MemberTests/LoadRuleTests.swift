@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdBudget
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Each rule for the log and the disks is switched on and off. Without it, a member exceeds its memory or fails where etcd serves.
@@ -38,7 +39,7 @@ import Testing
         members[0].diskStalls = true
         members[0].put("a", "1")
         for _ in 0..<30 { try trio.tick() }
-        #expect(members[0].core.isLeader == !isOn)
+        #expect(members[0].consensus.isLeader == !isOn)
         #expect((members[0].core.load.times(.overdueLog) > 0) == isOn)
     }
 
@@ -62,9 +63,9 @@ import Testing
     @Test(arguments: [true, false])
     func aLeaderWhoseDiskFailsIsReplacedBeforeItStops(isOn: Bool) throws {
         let (trio, members) = try cluster(.failedDisk, isOn)
-        members[0].core.diskFailed()
+        members[0].consensus.diskFailed()
         try trio.tick()
-        #expect(members[0].core.isLeader == !isOn)
+        #expect(members[0].consensus.isLeader == !isOn)
     }
 
     /// The follower's `db` stalls while 300 kB are written, and it has every write once its disk is back.
@@ -108,11 +109,43 @@ import Testing
         let away = members[1].core.settings.memberID
         trio.cut = [away]
         try overwrite(trio, on: members[0], rounds: 25)
-        #expect(members[0].core.log.lastIndex - members[0].core.log.firstIndex < 25, "its memory has only the end")
+        #expect(
+            members[0].consensus.log.lastIndex - members[0].consensus.log.firstIndex < 25, "its memory has only the end"
+        )
         trio.cut = []
         for _ in 0..<5 { try trio.tick() }
         #expect(trio.carried[away] == (isOn ? 1 : nil))
-        #expect(members[0].errands.contains { if case .readLog = $0.work { true } else { false } } == !isOn)
+        #expect(members[0].raftErrands.contains { if case .readLog = $0.work { true } else { false } } == !isOn)
+    }
+
+    @Test(arguments: [true, false])
+    func writesThatCannotBeLoggedDoNotGatherWithoutEnd(isOn: Bool) throws {
+        let (trio, members) = try cluster(.waitingWrites, isOn)
+        for member in members { member.diskStalls = true }
+        members[0].raftLoop.pace.maximumWaiting = 10
+        for ticket in 0..<100 as Range<UInt32> { _ = members[0].request(.put, Requests.put("a", "1"), ticket: ticket) }
+        try trio.tick()
+        #expect(members[0].raftLoop.waitingRequests == (isOn ? 10 : 100))
+        #expect(members[0].answers.count { $0.reply == .failure(.tooManyRequests) } == (isOn ? 90 : 0))
+    }
+
+    /// A burst overwrites ten keys with twice the quota.
+    @Test(arguments: [true, false])
+    func writesThatOutrunTheAutopilotRaiseNoAlarm(isOn: Bool) throws {
+        let arguments = ["--quota-backend-bytes", "2000000", "--autopilot"]
+        let member = try SimulatedMember(arguments: arguments, rules: LoadRules(without: isOn ? [] : [.nearQuota]))
+        member.actsUnasked = true
+        try member.elect()
+        for round in 0..<40 as Range<UInt32> {
+            for key in 0..<400 as Range<UInt32> where round == 5 || round == 6 {
+                _ = member.request(.put, Requests.put("k\(key % 10)", Self.value), ticket: round * 400 + key)
+            }
+            member.tick()
+            try member.settle()
+        }
+        #expect(member.answers.count == 800)
+        #expect(member.answers.contains { $0.reply == .failure(.noSpace) } == !isOn)
+        #expect((member.core.load.times(.nearQuota) > 0) == isOn)
     }
 
     /// etcd drops the write, and so lets the target win.
@@ -121,12 +154,12 @@ import Testing
         let (trio, members) = try cluster(.lateVote, isOn)
         let (leader, target) = (members[0], members[1])
         target.diskStalls = true
-        try leader.core.moveLeader(to: target.core.settings.memberID, token: 1, now: leader.now)
+        try leader.consensus.moveLeader(to: target.core.settings.memberID, token: 1, now: leader.now)
         try trio.settle()
         _ = leader.request(.put, Requests.put("a", "1"), ticket: 1)
         for _ in 0..<15 { try trio.tick() }
         target.diskStalls = false
         try trio.tick()
-        #expect(target.core.isLeader == isOn)
+        #expect(target.consensus.isLeader == isOn)
     }
 }

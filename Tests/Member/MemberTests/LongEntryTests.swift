@@ -3,6 +3,7 @@ import EtcdMVCC
 import EtcdRaftMessages
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// An entry that takes long is applied in the turns of a member that goes on with everything else.
@@ -27,7 +28,7 @@ import Testing
             try member.writeLog()
             try member.synchronizeLog()
             for message in member.messages {
-                trio.members.first { $0.core.settings.memberID == message.to }?.core.step(message)
+                trio.members.first { $0.core.settings.memberID == message.to }?.step(message)
             }
             member.messages = []
         }
@@ -53,8 +54,10 @@ import Testing
 
         let own = follower.core.settings.memberID
         let from = leader.core.settings.memberID
-        follower.core.step(
-            Message(type: .heartbeat, to: own, from: from, term: leader.core.term, commit: leader.core.committedIndex))
+        follower.step(
+            Message(
+                type: .heartbeat, to: own, from: from, term: leader.consensus.term,
+                commit: leader.consensus.committedIndex))
         follower.turn()
         #expect(follower.messages.contains { $0.type == .heartbeatResponse })
         follower.messages = []
@@ -65,21 +68,21 @@ import Testing
         #expect(follower.core.hasMoreToApply && follower.core.appliedIndex == applied)
 
         // Another one leads before the entry is applied anywhere.
-        let transfer = Message(type: .timeoutNow, to: own, from: from, term: leader.core.term)
-        follower.core.step(transfer)
+        let transfer = Message(type: .timeoutNow, to: own, from: from, term: leader.consensus.term)
+        follower.step(transfer)
         follower.turn()
         try follower.writeLog()
         try follower.synchronizeLog()
         // Its own term is on the disk now.
         follower.turn()
-        #expect(follower.core.term == leader.core.term + 1)
+        #expect(follower.consensus.term == leader.consensus.term + 1)
         #expect(follower.messages.contains { $0.type == .vote })
 
         try trio.settle()
         #expect(leader.takeReply(id) != nil)
         for member in trio.members {
             #expect(try member.contents().isEmpty)
-            #expect(!member.core.hasMoreToApply && member.core.term == follower.core.term)
+            #expect(!member.core.hasMoreToApply && member.consensus.term == follower.consensus.term)
         }
     }
 
@@ -91,7 +94,7 @@ import Testing
         try trio.settle()
         let next = try #require(trio.follower)
         next.core.workPerTurn = 10
-        try leader.core.moveLeader(to: next.core.settings.memberID, token: 1, now: leader.now)
+        try leader.consensus.moveLeader(to: next.core.settings.memberID, token: 1, now: leader.now)
         var turns = 0
         while !next.core.applier.lessor.isPrimary || next.core.hasMoreToApply {
             if next.core.applier.lessor.isPrimary { turns += 1 }

@@ -4,13 +4,14 @@ import EtcdMembership
 import EtcdRaftMessages
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
-/// Runs a script against the ``MemberLoop`` of member a and compares its orders with what the script says.
+/// Runs a script against the two loops of member a and compares their orders with what the script says.
 ///
-/// A script is a row of steps with an empty line between them: what happens, `----`, and what the loop orders for it. Nothing is
-/// carried out before the script says so, neither on the disks nor at the other members. Each turn has up to three lines, named
-/// after the functions that give the orders: `advance`, `settle` and `nextCommit`. A turn that orders nothing has none.
+/// A script is a row of steps with an empty line between them: what happens, `----`, and what the loops order for it. Nothing is
+/// carried out before the script says so, neither on the disks nor at the other members. A turn, in which the loops exchange their reports once, has up to three
+/// lines: `send` for other members and the log, `then` for responses and other work, and `store` for a commit.
 ///
 /// | command | what happens |
 /// | --- | --- |
@@ -24,7 +25,7 @@ import Testing
 /// | `pause 250` | milliseconds pass in which the member does not run |
 /// | `lose` | the messages on their way to the others are lost, and nobody is told |
 /// | `behind` | the others write more than their log keeps, and a gets none of it; then their snapshot comes |
-/// | `elsewhere 100` | so many requests wait outside the loop |
+/// | `limit 100` | so many requests may wait for the log |
 /// | `defragment x` | a client, called x, asks for a defragmentation |
 /// | `remove a` | a client asks to remove the member |
 /// | `fail` | the log's disk refuses a write |
@@ -35,9 +36,11 @@ final class LoopTranscript {
     let own: SimulatedMember
     let others: [SimulatedMember]
     let loop: MemberLoop
+    let raftLoop: ConsensusLoop
     private let work: BackendWork
     private var now: Int64
     private var events: [MemberLoop.Event] = []
+    private var raftEvents: [ConsensusLoop.Event] = []
     private var log: [LogBatch.Order] = []
     private var backend: [BackendWork.Order] = []
     /// Messages that have not arrived, by receiver.
@@ -49,7 +52,9 @@ final class LoopTranscript {
     private var hasEnded = false
     /// The errands that were ordered and are not done.
     private(set) var errands: [Errand] = []
-    /// The orders of the current half of a turn.
+    private(set) var raftErrands: [ConsensusErrand] = []
+    /// What the current turn has ordered, for its first line and for its second.
+    private var sent: [String] = []
     private var orders: [String] = []
 
     /// A cluster at rest of so many members, led by a or by another one. The last two are ``StageLimits``.
@@ -68,15 +73,15 @@ final class LoopTranscript {
         others = Array(all.dropFirst())
         now = own.now
         own.actsUnasked = true
-        (loop, work) = (own.loop, own.work)
+        (loop, raftLoop, work) = (own.loop, own.raftLoop, own.work)
         try rest()
         let first = try #require(all.first { $0.configuration.name == leader })
-        if members > 1 { first.core.campaign() }
+        if members > 1 { first.consensus.campaign() }
         try rest()
-        if first !== own { first.core.decideClusterVersion(all.map { _ in .server }, now: now) }
+        if first !== own { first.decideClusterVersion(all.map { _ in .server }, now: now) }
         // Until the member has told of itself and everything is committed.
         try pass(1_000)
-        try #require(own.core.leader == first.core.settings.memberID && own.core.applier.backend.hasCommittedAll)
+        try #require(own.consensus.leader == first.core.settings.memberID && own.core.applier.backend.hasCommittedAll)
         lines = []
     }
 
@@ -114,6 +119,13 @@ final class LoopTranscript {
         return try play([])
     }
 
+    /// The same for those of Raft's loop.
+    @discardableResult
+    func finishRaftErrands(with outcome: ConsensusErrand.Outcome) throws -> [String] {
+        raftEvents += exchange(&raftErrands, with: []).map { .errandDone(ticket: $0.ticket, outcome) }
+        return try play([])
+    }
+
     // MARK: What happens
 
     private func run(_ words: [String]) throws {
@@ -125,10 +137,10 @@ final class LoopTranscript {
         case "revoke": propose(.leaseRevoke, Requests.revoke(try number(1)), name)
         case "compact": propose(.compaction, Requests.compaction(try number(1), physical: true), name)
         case "read":
-            events.append(.reads(MemberLoop.Reads(origin: 0, ticket: ticket(name), count: 1, arrival: 0)))
+            raftEvents.append(.reads(ConsensusLoop.Reads(origin: 0, ticket: ticket(name), count: 1, arrival: 0)))
         case "renew":
             let reply = Renewal.Reply.client(origin: 0, ticket: ticket(name))
-            events.append(.renewals([Renewal(lease: try number(1), caller: nil, reply: reply)]))
+            raftEvents.append(.renewals([Renewal(lease: try number(1), caller: nil, reply: reply)]))
         case "log": try writeLog()
         case "backend": try workOnBackend()
         case "wait": try wait(try number(1))
@@ -139,24 +151,34 @@ final class LoopTranscript {
             lines = shown
         case "lose": mail = [:]
         case "behind": try fallBehind()
-        case "elsewhere": loop.requestsElsewhere = Int(try number(1))
+        case "limit": raftLoop.pace.maximumWaiting = Int(try number(1))
         case "defragment": loop.defragment { [unowned self] in answer(name, $0) }
         case "remove":
             let id = try #require(member(words[1])).core.settings.memberID
-            loop.change { core, now throws(MembershipChangeError) in
-                try core.removeMember(id, now: now)
-            } _: { [unowned self] result in
+            let reply = Self.reply { [unowned self] (result: ConsensusRequest.Members) in
                 if case .failure(let error) = result { answer(name, error.clientError) } else { answer(name, nil) }
             }
-        case "fail": loop.diskFailed { [unowned self] in orders.append("the process may end") }
+            raftEvents.insert(.request(.changeMembers(.remove(id), reply)), at: 0)
+        case "fail":
+            raftEvents.append(
+                .request(.diskFailed(Self.reply { [unowned self] in orders.append("the process may end") })))
         case "finish":
             for event in events { loop.take(event) }
+            for event in raftEvents { raftLoop.take(event) }
             carryOut(loop.finish())
+            raftLoop.take(.applied(loop.takeReport()))
+            carryOut(raftLoop.finish())
             lines += orders.map { "finish: \($0)" }
             orders = []
             hasEnded = true
         default: try deliver(to: try #require(member(words[0]), "there is no command \(name)"))
         }
+    }
+
+    /// All is one thread here.
+    private static func reply<Value>(_ body: @escaping (Value) -> Void) -> ConsensusRequest.Reply<Value> {
+        nonisolated(unsafe) let body = body
+        return { body($0) }
     }
 
     private func member(_ name: String) -> SimulatedMember? {
@@ -172,8 +194,8 @@ final class LoopTranscript {
     private func propose(_ kind: RaftRequestView.Kind, _ request: [UInt8], _ name: String, cost: Int = 0) {
         let id = own.core.nextRequestID()
         let entry = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id) }
-        let proposal = MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket(name))
-        events.append(.proposals(MemberLoop.Proposals(origin: 0, proposals: [proposal], arrival: 0)))
+        let proposal = ConsensusLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket(name))
+        raftEvents.append(.proposals(ConsensusLoop.Proposals(origin: 0, proposals: [proposal], arrival: 0)))
     }
 
     private func writeLog() throws {
@@ -181,7 +203,7 @@ final class LoopTranscript {
         log = []
         if batch.mustSynchronize { try own.opened.log.synchronize() }
         batch.finish(own.opened.log)
-        if !batch.appended.isEmpty { events.append(.appended(batch.appended)) }
+        if !batch.appended.isEmpty { raftEvents.append(.appended(batch.appended)) }
         for record in batch.records {
             try record.write(to: own.opened.log)
             events.append(.snapshotSaved(record.snapshot))
@@ -202,7 +224,7 @@ final class LoopTranscript {
     private func deliver(to member: SimulatedMember) throws {
         let id = member.core.settings.memberID
         member.now = now
-        for message in mail.removeValue(forKey: id) ?? [] { member.core.step(message) }
+        for message in mail.removeValue(forKey: id) ?? [] { member.step(message) }
         try member.settle()
         send(member.messages)
         member.messages = []
@@ -218,7 +240,7 @@ final class LoopTranscript {
     private func send(_ messages: [Message]) {
         for message in messages {
             if message.to == own.core.settings.memberID {
-                events.append(.messages([message]))
+                raftEvents.append(.messages([message]))
             } else {
                 mail[message.to, default: []].append(message)
             }
@@ -226,18 +248,18 @@ final class LoopTranscript {
     }
 
     private func fallBehind() throws {
-        let leader = try #require(others.first { $0.core.isLeader })
+        let leader = try #require(others.first { $0.consensus.isLeader })
         for number in 0..<10 { leader.put("k\(number)", "1") }
         repeat {
             for member in others { try deliver(to: member) }
         } while others.contains {
             mail[$0.core.settings.memberID] != nil
         }
-        events = []
+        raftEvents = []
         try leader.commitNow(withSnapshot: true)
         let shown = lines
         while snapshotsReceived == 0 {
-            leader.core.tick()
+            leader.consensus.tick()
             try turn()
             try writeLog()
             try turn()
@@ -270,7 +292,7 @@ final class LoopTranscript {
             try writeLog()
             try workOnBackend()
             for member in others { try deliver(to: member) }
-        } while !(events.isEmpty && log.isEmpty && backend.isEmpty && mail.isEmpty)
+        } while !(events.isEmpty && raftEvents.isEmpty && log.isEmpty && backend.isEmpty && mail.isEmpty)
     }
 
     // MARK: Turns
@@ -278,56 +300,50 @@ final class LoopTranscript {
     /// One turn, and those that are due at once after it.
     private func turn() throws {
         repeat {
+            raftTurn()
             loop.wake(at: now)
-            for event in events { loop.take(event) }
-            events = []
-            carryOut(loop.advance())
-            show("advance")
+            for event in exchange(&events, with: []) { loop.take(event) }
+            if let end = loop.advance().end { sent.append("end: \(end.what)") }
             carryOut(loop.settle())
-            show("settle")
+            raftEvents.append(.applied(loop.takeReport()))
+            raftTurn()
+            show("send", exchange(&sent, with: []))
+            show("then", exchange(&orders, with: []))
             if let commit = loop.nextCommit() {
                 backend.append(.commit(commit.job, commit.plan))
-                orders.append(commit.plan == nil ? "commit" : "commit and snapshot")
+                show("store", [commit.plan == nil ? "commit" : "commit and snapshot"])
             }
-            show("nextCommit")
             if loop.compactIfDue() { loop.compactionStepped(until: now) }
-        } while loop.deadline == 0 || !events.isEmpty
+        } while loop.deadline == 0 || raftLoop.deadline == 0 || !events.isEmpty
     }
 
-    private func show(_ half: String) {
-        if !orders.isEmpty { lines.append("\(half): " + orders.joined(separator: ", ")) }
-        orders = []
+    private func raftTurn() {
+        raftLoop.wake(at: now)
+        for event in exchange(&raftEvents, with: []) { raftLoop.take(event) }
+        carryOut(raftLoop.turn())
+    }
+
+    private func show(_ label: String, _ orders: [String]) {
+        if !orders.isEmpty { lines.append("\(label): " + orders.joined(separator: ", ")) }
     }
 
     private func answer(_ name: String, _ error: EtcdError?) {
         orders.append("answer \(name)" + (error.map { " (\($0))" } ?? ""))
     }
 
-    private func carryOut(_ dispatch: MemberLoop.Dispatch) {
-        for message in dispatch.messages {
+    private func carryOut(_ given: ConsensusLoop.Orders) {
+        for message in given.messages {
             let receiver = others.first { $0.core.settings.memberID == message.to }?.configuration.name ?? "nobody"
-            if !isWaiting, let text = Self.text(message) { orders.append("\(text) to \(receiver)") }
+            if !isWaiting, let text = Self.text(message) { sent.append("\(text) to \(receiver)") }
         }
-        send(dispatch.messages)
-        for message in dispatch.appends { orders.append("\(Self.text(message) ?? "state") to the log") }
-        log += dispatch.appends.map { .append($0) }
-        for record in dispatch.recorded {
-            orders.append("record of a snapshot to the log")
+        send(given.messages)
+        for message in given.appends { sent.append("\(Self.text(message) ?? "state") to the log") }
+        log += given.appends.map { .append($0) }
+        for record in given.records {
+            sent.append("record of a snapshot to the log")
             log.append(.record(record))
         }
-        if let end = dispatch.end { orders.append("end: \(end.what)") }
-    }
-
-    private func carryOut(_ given: MemberLoop.Orders) {
-        for work in given.backendWork {
-            switch work {
-            case .restore: orders.append("open the leader's snapshot")
-            case .compareSnapshot: orders.append("compare the leader's snapshot")
-            case .defragment: orders.append("defragment")
-            default: continue
-            }
-            backend.append(work)
-        }
+        if let report = given.report { events.append(.raft(report)) }
         for answer in given.answers.byOrigin.joined() {
             if case .failure(let error) = answer.reply {
                 self.answer(names[answer.ticket] ?? "", error)
@@ -343,13 +359,29 @@ final class LoopTranscript {
             switch errand.work {
             case .ask(_, .leases(let questions), _):
                 orders.append("ask about leases " + questions.map { "\($0.lease)" }.joined(separator: " "))
+            case .ask(_, .unfit, _): break
             case .ask(_, let question, _): orders.append("ask for \(question)")
             default: break
             }
         }
+        raftErrands += given.errands
+        for body in given.replies { body() }
+        if given.stopsAsRemoved { orders.append("stop") }
+    }
+
+    private func carryOut(_ given: MemberLoop.Orders) {
+        for work in given.backendWork {
+            switch work {
+            case .restore: orders.append("open the leader's snapshot")
+            case .compareSnapshot: orders.append("compare the leader's snapshot")
+            case .defragment: orders.append("defragment")
+            default: continue
+            }
+            backend.append(work)
+        }
+        for case .ask(_, let question, _) in given.errands.map(\.work) { orders.append("ask for \(question)") }
         errands += given.errands
         for body in given.replies + given.callbacks { body() }
-        if given.stopsAsRemoved { orders.append("stop") }
         if let end = given.end { orders.append("end: \(end.what)") }
         if !given.asksVersions.isEmpty { events.append(.versions(given.asksVersions.map { _ in .server })) }
     }

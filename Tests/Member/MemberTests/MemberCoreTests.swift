@@ -6,6 +6,7 @@ import EtcdRaftMessages
 import TestSupport
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// What one member promises, step by step.
@@ -31,14 +32,14 @@ import Testing
         try member.settle()
         #expect(member.core.confState.voters == [member.core.settings.memberID])
         var ticks = 0
-        while !member.core.isLeader && ticks < 100 {
+        while !member.consensus.isLeader && ticks < 100 {
             member.tick()
             try member.settle()
             ticks += 1
         }
         // Between one election timeout (10 ticks) and two.
         #expect((10...20).contains(ticks))
-        #expect(member.core.leader == member.core.settings.memberID)
+        #expect(member.consensus.leader == member.core.settings.memberID)
         #expect(member.core.hasAppliedInTerm)
     }
 
@@ -77,7 +78,7 @@ import Testing
             let id = member.put("a", "\(number)")
             try member.settle()
             #expect(isMessage(member.takeReply(id)))
-            member.core.read(UInt64(number))
+            member.consensus.read(UInt64(number))
             try member.settle()
             #expect(member.readyReads.last == UInt64(number))
             #expect(try member.contents()["a"] == "\(number)")
@@ -92,7 +93,7 @@ import Testing
         #expect(isMessage(member.takeReply(id)))
         member.crash(random: &random)
         try member.reopen()
-        member.core.read(1)
+        member.consensus.read(1)
         member.turn()
         #expect(member.readyReads.isEmpty, "nothing is known yet of what was committed")
         try member.elect()
@@ -144,7 +145,7 @@ import Testing
         let member = try SimulatedMember(name: "a", cluster: cluster)
         try member.settle()
         let id = member.put("a", "1")
-        member.core.read(7)
+        member.consensus.read(7)
         try member.settle()
         // Five seconds and two elections of one second.
         member.now += 6_999
@@ -215,15 +216,15 @@ import Testing
         for batch in 1...5 {
             for number in 0..<50 { member.put("\(batch)", "\(number)") }
             try member.settle()
-            #expect(member.core.log.lastIndex + 1 - member.core.log.firstIndex >= 50)
+            #expect(member.consensus.log.lastIndex + 1 - member.consensus.log.firstIndex >= 50)
             try member.commitNow(withSnapshot: true)
-            #expect(member.core.log.firstIndex == member.core.log.lastIndex + 1)
+            #expect(member.consensus.log.firstIndex == member.consensus.log.lastIndex + 1)
         }
         // The newest snapshot and what follows it are enough to go on from.
         member.put("6", "1")
         try member.restart()
         #expect(member.opened.directory.snapshot.metadata.index > 250)
-        #expect(member.core.log.firstIndex == member.opened.directory.snapshot.metadata.index + 1)
+        #expect(member.consensus.log.firstIndex == member.opened.directory.snapshot.metadata.index + 1)
         try member.elect()
         #expect(try member.contents() == ["1": "49", "2": "49", "3": "49", "4": "49", "5": "49", "6": "1"])
     }
@@ -235,7 +236,7 @@ import Testing
             member.put("\(number)", value)
             try member.settle()
         }
-        #expect(member.core.log.lastIndex - member.core.log.firstIndex < 2)
+        #expect(member.consensus.log.lastIndex - member.consensus.log.firstIndex < 2)
         #expect(member.core.savedSnapshotIndex == 0)
         try member.commitNow(withSnapshot: true)
         #expect(member.core.savedSnapshotIndex == member.core.appliedIndex)
@@ -246,8 +247,8 @@ import Testing
         let member = try SimulatedMember(name: "a", cluster: cluster)
         try member.settle()
         try member.commitNow(withSnapshot: true)
-        #expect(member.core.log.firstIndex == 1)
-        #expect(try member.core.log.snapshot().metadata.index == 3)
+        #expect(member.consensus.log.firstIndex == 1)
+        #expect(try member.consensus.log.snapshot().metadata.index == 3)
     }
 
     @Test func aNewMemberSurvivesACrashAtOnce() throws {
@@ -268,8 +269,8 @@ import Testing
     @Test func aRestartShowsTheSameMember() throws {
         let member = try member()
         let attributes = PublishedAttributes(name: "default", clientURLs: ["http://localhost:2379"])
-        member.core.publish(attributes, now: member.now)
-        member.core.decideClusterVersion([ClusterVersion(3, 6)], now: member.now)
+        member.publish(attributes, now: member.now)
+        member.decideClusterVersion([ClusterVersion(3, 6)], now: member.now)
         member.propose(.leaseGrant, Requests.grant(77, ttl: 60))
         member.put("a", "1", lease: 77)
         try member.settle()
@@ -294,20 +295,20 @@ import Testing
         member.put("b", "1")
         try member.settle()
         member.now += 9_999
-        member.core.revokeExpiredLeases(limit: 10, now: member.now)
+        member.consensus.revokeExpiredLeases(limit: 10, now: member.now)
         try member.settle()
         #expect(try member.contents() == ["a": "1", "b": "1"])
         // A new leader gives the whole time again, and the time in which nobody could renew.
         try member.restart()
         member.now += 100_000
-        member.core.revokeExpiredLeases(limit: 10, now: member.now)
+        member.consensus.revokeExpiredLeases(limit: 10, now: member.now)
         try member.elect()
         member.now += 11_000
-        member.core.revokeExpiredLeases(limit: 10, now: member.now)
+        member.consensus.revokeExpiredLeases(limit: 10, now: member.now)
         try member.settle()
         #expect(try member.contents() == ["a": "1", "b": "1"])
         member.now += 1
-        member.core.revokeExpiredLeases(limit: 10, now: member.now)
+        member.consensus.revokeExpiredLeases(limit: 10, now: member.now)
         try member.settle()
         #expect(try member.contents() == ["b": "1"])
         #expect(member.core.applier.lessor.count == 0)
@@ -316,9 +317,9 @@ import Testing
     @Test func theQuotaRaisesItsAlarmEachTimeItIsMet() throws {
         let member = try SimulatedMember(arguments: ["--quota-backend-bytes", "65536"])
         try member.elect()
-        #expect(member.core.hasSpace(for: 10, now: member.now))
-        #expect(!member.core.hasSpace(for: 65_536, now: member.now))
-        #expect(!member.core.hasSpace(for: 65_536, now: member.now))
+        #expect(member.consensus.hasSpace(for: 10, now: member.now))
+        #expect(!member.consensus.hasSpace(for: 65_536, now: member.now))
+        #expect(!member.consensus.hasSpace(for: 65_536, now: member.now))
         try member.settle()
         let own = Alarm(memberID: member.core.settings.memberID, kind: .noSpace)
         #expect(member.core.applier.raisedAlarms == [own])
@@ -334,7 +335,7 @@ import Testing
         #expect(member.core.applier.raisedAlarms == [])
         // Not for every request that is refused, but again after the time that a request may take.
         member.now += member.core.settings.requestTimeout
-        #expect(!member.core.hasSpace(for: 65_536, now: member.now))
+        #expect(!member.consensus.hasSpace(for: 65_536, now: member.now))
         try member.settle()
         #expect(member.core.applier.raisedAlarms == [own], "there is no more space than before")
     }

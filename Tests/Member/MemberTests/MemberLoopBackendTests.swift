@@ -1,5 +1,6 @@
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// What the loop has the backend's thread do, and when. ``LoopTranscript`` explains the scripts.
@@ -10,22 +11,22 @@ import Testing
             """
             put a 1
             ----
-            advance: put to the log
+            send: put to the log
 
             log
             ----
-            advance: state to the log
-            settle: answer put a 1
-            nextCommit: commit
+            send: state to the log
+            then: answer put a 1
+            store: commit
 
             put b 1
             ----
-            advance: put to the log
+            send: put to the log
 
             log
             ----
-            advance: state to the log
-            settle: answer put b 1
+            send: state to the log
+            then: answer put b 1
 
             backend
             ----
@@ -35,7 +36,7 @@ import Testing
 
             wait 1
             ----
-            nextCommit: commit
+            store: commit
             """)
     }
 
@@ -63,32 +64,32 @@ import Testing
             """
             put a 1
             ----
-            advance: put to the log
+            send: put to the log
 
             log
             ----
-            advance: state to the log
-            settle: answer put a 1
-            nextCommit: commit
+            send: state to the log
+            then: answer put a 1
+            store: commit
 
             put b 1
             put c 1
             put d 1
             ----
-            advance: put and put and put to the log
+            send: put and put and put to the log
 
             log
             ----
-            advance: state to the log
-            settle: answer put b 1, answer put c 1, answer put d 1
+            send: state to the log
+            then: answer put b 1, answer put c 1, answer put d 1
 
             backend
             ----
-            nextCommit: commit and snapshot
+            store: commit and snapshot
 
             backend
             ----
-            advance: record of a snapshot to the log
+            send: record of a snapshot to the log
             """)
     }
 
@@ -102,37 +103,37 @@ import Testing
             put b 1
             put c 1
             ----
-            advance: propose to b
+            send: propose to b
 
             b
             ----
-            advance: put and put and put to the log
+            send: put and put and put to the log
 
             log
             ----
-            advance: appendResponse to b
+            send: appendResponse to b
 
             b
             ----
-            advance: state to the log
-            settle: answer put a 1, answer put b 1, answer put c 1
-            nextCommit: commit and snapshot
+            send: state to the log
+            then: answer put a 1, answer put b 1, answer put c 1
+            store: commit and snapshot
 
             log
             ----
 
             behind
             ----
-            advance: snapshot to the log
+            send: snapshot to the log
 
             log
             ----
-            advance: appendResponse to b, appendResponse to b
+            send: appendResponse to b, appendResponse to b
 
             backend
             ----
-            advance: record of a snapshot to the log
-            settle: open the leader's snapshot
+            send: record of a snapshot to the log
+            then: open the leader's snapshot
 
             backend
             ----
@@ -146,18 +147,18 @@ import Testing
             """
             put a 1
             ----
-            advance: put to the log
+            send: put to the log
 
             log
             defragment x
             ----
-            advance: state to the log
-            settle: answer put a 1
-            nextCommit: commit
+            send: state to the log
+            then: answer put a 1
+            store: commit
 
             backend
             ----
-            settle: defragment
+            then: defragment
 
             defragment y
             defragment z
@@ -165,12 +166,12 @@ import Testing
 
             backend
             ----
-            settle: answer defragment x
-            settle: defragment
+            then: answer defragment x
+            then: defragment
 
             backend
             ----
-            settle: answer defragment y, answer defragment z
+            then: answer defragment y, answer defragment z
             """)
     }
 
@@ -185,42 +186,42 @@ import Testing
             put b 1
             put c 1
             ----
-            advance: propose to b
+            send: propose to b
 
             b
             ----
-            advance: put and put and put to the log
+            send: put and put and put to the log
 
             log
             ----
-            advance: appendResponse to b
+            send: appendResponse to b
 
             defragment x
             b
             ----
-            advance: state to the log
-            settle: answer put a 1, answer put b 1, answer put c 1
-            nextCommit: commit and snapshot
+            send: state to the log
+            then: answer put a 1, answer put b 1, answer put c 1
+            store: commit and snapshot
 
             log
             ----
 
             behind
             ----
-            advance: snapshot to the log
+            send: snapshot to the log
 
             log
             ----
-            advance: appendResponse to b, appendResponse to b
+            send: appendResponse to b, appendResponse to b
 
             backend
             ----
-            advance: record of a snapshot to the log
-            settle: defragment, open the leader's snapshot
+            send: record of a snapshot to the log
+            then: defragment, open the leader's snapshot
 
             backend
             ----
-            settle: answer defragment x (etcdserver: the database was replaced by the leader's snapshot; defragment again)
+            then: answer defragment x (etcdserver: the database was replaced by the leader's snapshot; defragment again)
             """)
     }
 
@@ -232,23 +233,23 @@ import Testing
             put a 2
             compact 3
             ----
-            advance: put and put and compaction to the log
+            send: put and put and compaction to the log
 
             log
             ----
-            advance: state to the log
-            settle: answer put a 1, answer put a 2
-            nextCommit: commit
+            send: state to the log
+            then: answer put a 1, answer put a 2
+            store: commit
 
             backend
             ----
-            nextCommit: commit
+            store: commit
 
             backend
             wait 1
             ----
-            settle: answer compact 3
-            nextCommit: commit
+            then: answer compact 3
+            store: commit
             """)
     }
 }

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// How the loop of a member comes to its end. ``LoopTranscript`` explains the scripts.
@@ -11,22 +12,22 @@ import Testing
             """
             remove a
             ----
-            advance: propose to b
+            send: propose to b
 
             b
             ----
-            advance: change of members and alarm to the log
+            send: change of members and alarm to the log
 
             log
             c
             ----
-            advance: appendResponse to b
+            send: appendResponse to b
 
             b
             ----
-            advance: state to the log
-            settle: answer remove a
-            nextCommit: commit
+            send: state to the log
+            then: answer remove a
+            store: commit
 
             log
             ----
@@ -36,7 +37,7 @@ import Testing
 
             wait 1
             ----
-            settle: stop
+            then: stop
             """)
     }
 
@@ -46,12 +47,12 @@ import Testing
             """
             fail
             ----
-            advance: timeoutNow to c
+            send: timeoutNow to c
 
             c
             ----
-            advance: state to the log
-            settle: the process may end
+            send: state to the log
+            then: the process may end
             """)
     }
 
@@ -60,7 +61,7 @@ import Testing
             """
             fail
             ----
-            settle: the process may end
+            then: the process may end
             """)
     }
 
@@ -72,24 +73,24 @@ import Testing
             renew 7
             defragment y
             ----
-            advance: put to b, put to c, heartbeat to b, heartbeat to c, put to the log
-            settle: defragment
+            send: put to b, put to c, heartbeat to b, heartbeat to c, put to the log
+            then: defragment
 
             remove c
             ----
-            advance: change of members to b, change of members to c, change of members to the log
+            send: change of members to b, change of members to c, change of members to the log
 
             put b 1
             defragment z
             finish
             ----
+            finish: answer defragment y (etcdserver: server stopped)
+            finish: answer defragment z (etcdserver: server stopped)
             finish: answer put b 1 (etcdserver: server stopped)
             finish: answer put a 1 (etcdserver: server stopped)
             finish: answer read x (etcdserver: server stopped)
             finish: answer renew 7 (failed(etcdserver: server stopped))
             finish: answer remove c (etcdserver: server stopped)
-            finish: answer defragment y (etcdserver: server stopped)
-            finish: answer defragment z (etcdserver: server stopped)
             """)
     }
 }

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// What becomes of requests, reads and renewals, turn by turn. ``LoopTranscript`` explains the scripts.
@@ -11,16 +12,16 @@ import Testing
             """
             put a 1
             ----
-            advance: put to b, put to c, put to the log
+            send: put to b, put to c, put to the log
 
             log
             ----
 
             b
             ----
-            advance: commit index to b, commit index to c, state to the log
-            settle: answer put a 1
-            nextCommit: commit
+            send: commit index to b, commit index to c, state to the log
+            then: answer put a 1
+            store: commit
             """)
     }
 
@@ -30,7 +31,7 @@ import Testing
             """
             put a 1
             ----
-            advance: put to b, put to c, put to the log
+            send: put to b, put to c, put to the log
 
             put b 1
             ----
@@ -40,18 +41,18 @@ import Testing
 
             log
             ----
-            advance: put and put to b, put and put to c, put and put to the log
+            send: put and put to b, put and put to c, put and put to the log
 
             log
             b
             ----
-            advance: commit index to b, commit index to c, commit index to b, commit index to c
-            settle: answer put a 1, answer put b 1, answer put c 1
-            nextCommit: commit
+            send: commit index to b, commit index to c, commit index to b, commit index to c
+            then: answer put a 1, answer put b 1, answer put c 1
+            store: commit
 
             wait 5
             ----
-            advance: state to the log
+            send: state to the log
             """)
     }
 
@@ -61,17 +62,17 @@ import Testing
             """
             put a 1
             ----
-            advance: put to b, put to c, put to the log
+            send: put to b, put to c, put to the log
 
             b
             c
             ----
-            advance: commit index to b, commit index to c, state to the log
+            send: commit index to b, commit index to c, state to the log
 
             log
             ----
-            settle: answer put a 1
-            nextCommit: commit
+            then: answer put a 1
+            store: commit
             """)
     }
 
@@ -83,24 +84,24 @@ import Testing
             read x
             renew 7
             ----
-            advance: propose to b, readIndex to b
-            settle: ask about leases 7
+            send: propose to b, readIndex to b
+            then: ask about leases 7
 
             b
             ----
-            advance: put to the log
-            settle: answer read x
+            send: put to the log
+            then: answer read x
 
             c
             b
             ----
-            advance: state to the log
+            send: state to the log
 
             log
             ----
-            advance: appendResponse to b
-            settle: answer put a 1
-            nextCommit: commit
+            send: appendResponse to b
+            then: answer put a 1
+            store: commit
             """)
     }
 
@@ -121,43 +122,43 @@ import Testing
             """
             put a 1
             ----
-            advance: alarm to b, alarm to c, alarm to the log
+            send: alarm to b, alarm to c, alarm to the log
 
             log
             ----
 
             b
             ----
-            advance: commit index to b, commit index to c, state to the log
-            settle: answer put a 1 (etcdserver: mvcc: database space exceeded)
-            nextCommit: commit
+            send: commit index to b, commit index to c, state to the log
+            then: answer put a 1 (etcdserver: mvcc: database space exceeded)
+            store: commit
 
             put b 1
             ----
-            settle: answer put b 1 (etcdserver: mvcc: database space exceeded)
+            then: answer put b 1 (etcdserver: mvcc: database space exceeded)
             """)
     }
 
     @Test func requestsAreRefusedWhenTooManyWait() throws {
         try LoopTranscript().check(
             """
-            elsewhere 999999
+            limit 1
             put a 1
             put b 1
             ----
-            advance: put to b, put to c, put to the log
-            settle: answer put b 1 (etcdserver: too many requests)
+            send: put to b, put to c, put to the log
+            then: answer put b 1 (etcdserver: too many requests)
 
             log
             b
             ----
-            advance: commit index to b, commit index to c, state to the log
-            settle: answer put a 1
-            nextCommit: commit
+            send: commit index to b, commit index to c, state to the log
+            then: answer put a 1
+            store: commit
 
             put c 1
             ----
-            advance: put to b, put to c, put to the log
+            send: put to b, put to c, put to the log
             """)
     }
 
@@ -167,14 +168,14 @@ import Testing
             """
             put a 1
             ----
-            advance: put to b, put to c, put to the log
+            send: put to b, put to c, put to the log
 
             wait 6900
             ----
 
             wait 200
             ----
-            settle: answer put a 1 (etcdserver: request timed out)
+            then: answer put a 1 (etcdserver: request timed out)
             """)
     }
 
@@ -185,11 +186,11 @@ import Testing
             read x
             read y
             ----
-            advance: heartbeat to b, heartbeat to c
+            send: heartbeat to b, heartbeat to c
 
             b
             ----
-            settle: answer read x, answer read y
+            then: answer read x, answer read y
             """)
     }
 
@@ -200,7 +201,7 @@ import Testing
             read x
             renew 7
             ----
-            advance: heartbeat to b, heartbeat to c
+            send: heartbeat to b, heartbeat to c
 
             wait 2000
             ----
@@ -235,38 +236,38 @@ import Testing
             """
             grant 7 300
             ----
-            advance: leaseGrant to b, leaseGrant to c, leaseGrant to the log
+            send: leaseGrant to b, leaseGrant to c, leaseGrant to the log
 
             log
             b
             ----
-            advance: commit index to b, commit index to c, state to the log
-            settle: answer grant 7 300
-            nextCommit: commit
+            send: commit index to b, commit index to c, state to the log
+            then: answer grant 7 300
+            store: commit
 
             renew 7
             renew 8
             ----
-            advance: heartbeat to b, heartbeat to c
-            settle: answer renew 7 (renewed(ttl: 300))
+            send: heartbeat to b, heartbeat to c
+            then: answer renew 7 (renewed(ttl: 300))
 
             b
             ----
-            settle: answer renew 8 (gone)
+            then: answer renew 8 (gone)
 
             pass 70000
             renew 7
             ----
-            advance: leaseCheckpoint to b, leaseCheckpoint to c, leaseCheckpoint to the log
+            send: leaseCheckpoint to b, leaseCheckpoint to c, leaseCheckpoint to the log
 
             log
             ----
 
             b
             ----
-            advance: commit index to b, commit index to c, state to the log
-            settle: answer renew 7 (renewed(ttl: 300))
-            nextCommit: commit
+            send: commit index to b, commit index to c, state to the log
+            then: answer renew 7 (renewed(ttl: 300))
+            store: commit
             """)
     }
 }

@@ -6,6 +6,7 @@ import EtcdStoreV2
 import Synchronization
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Requests that need other members: what the loop asks them, and what it makes of their answers and their silence.
@@ -23,42 +24,42 @@ import Testing
     @Test func theRenewalsOfATurnGoToTheLeaderTogetherOrEachByItself() throws {
         let script = try LoopTranscript(leader: "b")
         #expect(try script.play((1...100).map { "renew \($0)" }).isEmpty)
-        #expect(script.errands.count == 1)
-        #expect(try script.finishErrands { _ in .leases(nil) }.isEmpty)
-        #expect(script.errands.count == 100)
+        #expect(script.raftErrands.count == 1)
+        #expect(try script.finishRaftErrands(with: .leases(nil)).isEmpty)
+        #expect(script.raftErrands.count == 100)
         #expect(
-            try script.finishErrands { _ in .leases([.renewed(ttl: 5)]) }
+            try script.finishRaftErrands(with: .leases([.renewed(ttl: 5)]))
                 == (1...100).map { "answer renew \($0) (renewed(ttl: 5))" })
     }
 
     @Test func whatIsForwardedIsRepeatedUntilItsTimeIsUp() throws {
         let script = try LoopTranscript(leader: "b")
-        let promoted = Replies<MemberRequest.Members>()
+        let promoted = Replies<ConsensusRequest.Members>()
         let reported = Replies<Result<WithHeader<LeaseReport?>, EtcdError>>()
-        script.loop.take(request: .changeMembers(.promote(9), promoted.reply))
-        script.loop.take(request: .timeToLive(lease: 7, keys: false, caller: nil, reported.reply))
+        script.raftLoop.take(request: .changeMembers(.promote(9), promoted.reply))
+        script.raftLoop.take(request: .timeToLive(lease: 7, keys: false, caller: nil, reported.reply))
         try script.play(["renew 7"])
         let start = script.loop.now
         var answers: [String] = []
         while script.loop.now < start + script.loop.core.settings.requestTimeout {
-            #expect(script.errands.count == 3 && answers.isEmpty && promoted.all.isEmpty && reported.all.isEmpty)
-            answers += try script.finishErrands { _ in .failed }
+            #expect(script.raftErrands.count == 3 && answers.isEmpty && promoted.all.isEmpty && reported.all.isEmpty)
+            answers += try script.finishRaftErrands(with: .failed)
             answers += try script.play(["b"])
-            script.others.first { $0.core.isLeader }?.core.tick()
+            script.others.first { $0.consensus.isLeader }?.consensus.tick()
             answers += try script.play(["b", "wait 100"])
         }
         #expect(answers.contains("answer renew 7 (failed(etcdserver: request timed out))"))
         #expect(promoted.all.map(\.failure) == [.timedOut(.timeout)])
         #expect(reported.all.map(\.failure) == [.timeout])
-        #expect(script.errands.isEmpty)
+        #expect(script.raftErrands.isEmpty)
     }
 
     @Test func aMemberThatStopsAnswersAllThatWaits() throws {
         let script = try LoopTranscript(leader: "b")
-        let promoted = Replies<MemberRequest.Members>()
+        let promoted = Replies<ConsensusRequest.Members>()
         let downgraded = Replies<Result<[UInt8], EtcdError>>()
         let written = Replies<StoreV2Outcome>()
-        script.loop.take(request: .changeMembers(.promote(9), promoted.reply))
+        script.raftLoop.take(request: .changeMembers(.promote(9), promoted.reply))
         script.loop.take(request: .downgrade(.enable("3.6"), downgraded.reply))
         script.loop.take(request: .proposeStoreV2(Self.write(1), written.reply))
         try script.play((1...20).map { "renew \($0)" })
@@ -71,15 +72,12 @@ import Testing
     @Test func aCrowdThatListsLeasesIsServedOverManyTurns() throws {
         let script = try LoopTranscript()
         let listed = Replies<Result<WithHeader<[Int64]>, EtcdError>>()
-        for _ in 0..<10 { script.loop.take(request: .leases(caller: .nobody, listed.reply)) }
+        for _ in 0..<10 { script.raftLoop.take(request: .leases(caller: .nobody, listed.reply)) }
         for served in 1...3 {
-            #expect(script.loop.deadline == 0)
-            _ = script.loop.advance()
-            for reply in script.loop.settle().replies { reply() }
+            #expect(script.raftLoop.deadline == 0)
+            for reply in script.raftLoop.turn().replies { reply() }
             #expect(listed.all.count == served)
         }
-        for reply in script.loop.standIn([], at: script.loop.now).replies { reply() }
-        #expect(listed.all.count == 4)
         try script.play(["finish"])
         #expect(listed.all.count == 10)
     }
@@ -129,23 +127,23 @@ import Testing
     @Test(arguments: ["a", "b"])
     func membersThatNeverAnsweredDoNotStopVersion2(leader: String) throws {
         let script = try LoopTranscript(leader: leader)
-        script.loop.core.peerActiveSince = { _ in nil }
+        script.own.peerActiveSince = { _ in nil }
         #expect(try write(script, hearing: nil) == nil)
     }
 
     @Test func aMemberThatEndsOnVersion2IsRememberedWhileItIsAway() throws {
         let script = try LoopTranscript(arguments: ["--enable-v2"])
-        script.loop.core.peerActiveSince = { _ in 1 }
+        script.own.peerActiveSince = { _ in 1 }
         // They are asked when they connect, before any client writes.
         for _ in 0..<2 {
             try script.finishErrands { _ in .readsStoreV2(false) }
             try script.play(["pass 100"])
         }
-        script.loop.core.peerActiveSince = { _ in nil }
+        script.own.peerActiveSince = { _ in nil }
         #expect(try write(script, hearing: nil)?.code == .raftInternal)
-        script.loop.core.peerActiveSince = { _ in 2 }
+        script.own.peerActiveSince = { _ in 2 }
         #expect(try write(script, hearing: nil)?.code == .raftInternal)
-        script.loop.core.peerActiveSince = { _ in 3 }
+        script.own.peerActiveSince = { _ in 3 }
         #expect(try write(script, hearing: true) == nil)
     }
 

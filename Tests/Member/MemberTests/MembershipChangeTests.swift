@@ -4,6 +4,7 @@ import EtcdRaftMessages
 import Testing
 
 @testable import EtcdApplier
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Three members of which one leads and each has published a name.
@@ -17,11 +18,11 @@ private final class Group {
     init(arguments: [String] = [], version: ClusterVersion? = nil) throws {
         trio = try Trio(seed: 1, arguments: arguments)
         let leader = try trio.elect()
-        if let version { leader.core.decideClusterVersion([version, version, version], now: leader.now) }
+        if let version { leader.decideClusterVersion([version, version, version], now: leader.now) }
         self.leader = leader
         followers = trio.members.filter { $0 !== leader }
         for member in trio.members {
-            member.core.publish(PublishedAttributes(name: "m", clientURLs: []), now: member.now)
+            member.publish(PublishedAttributes(name: "m", clientURLs: []), now: member.now)
         }
         try trio.settle()
     }
@@ -48,7 +49,7 @@ private final class Group {
 
     private func propose(_ type: ConfigurationChangeType, _ id: UInt64, _ context: [UInt8]) throws {
         let change = ConfigurationChange(id: 1, type: type, nodeID: id, context: context)
-        _ = try leader.core.raft.proposeConfigurationChange(change, followedBy: nil)
+        _ = try leader.consensus.raft.proposeConfigurationChange(change, followedBy: nil)
         try settle()
     }
 }
@@ -63,7 +64,7 @@ extension SimulatedMember {
     }
 
     func add(_ url: String, isLearner: Bool = false) throws(MembershipChangeError) -> UInt64 {
-        try core.addMember(peerURLs: [url], isLearner: isLearner, unixSeconds: 7, now: now)
+        try consensus.addMember(peerURLs: [url], isLearner: isLearner, unixSeconds: 7, now: now)
     }
 }
 
@@ -88,7 +89,7 @@ extension SimulatedMember {
     func noLaterAdditionInTheSameSecondHasALearnersID(isLearner: Bool) throws {
         let group = try Group(arguments: ["--strict-reconfig-check=false"])
         let first = try group.addLearner()
-        _ = try group.leader.core.removeMember(first, now: group.leader.now)
+        _ = try group.leader.consensus.removeMember(first, now: group.leader.now)
         try group.settle()
         let change = try group.leader.add("http://127.0.0.1:9", isLearner: isLearner)
         try group.settle()
@@ -101,12 +102,12 @@ extension SimulatedMember {
     @Test func aFollowerHasItsChangesMadeByTheLeader() throws {
         let group = try Group()
         let follower = group.followers[0]
-        let change = follower.core.updateMember(follower.id, peerURLs: ["http://127.0.0.1:8"], now: follower.now)
+        let change = follower.consensus.updateMember(follower.id, peerURLs: ["http://127.0.0.1:8"], now: follower.now)
         try group.settle()
         let members = try #require(follower.takeChange(change)).get()
         #expect(members.first { $0.id == follower.id }?.peerURLs == ["http://127.0.0.1:8"])
         #expect(throws: MembershipChangeError.notLeader) {
-            try follower.core.promoteMember(follower.id, now: follower.now)
+            try follower.consensus.promoteMember(follower.id, now: follower.now)
         }
     }
 
@@ -117,9 +118,12 @@ extension SimulatedMember {
         let before = leader.core.confState
         let cases: [(UInt64, Cluster.Refusal, EtcdError)] = [
             (try leader.add("http://127.0.0.1:1"), .peerURLExists, .peerURLExists),
-            (try leader.core.removeMember(99, now: leader.now), .idNotFound, .memberNotFound),
-            (leader.core.updateMember(99, peerURLs: ["http://x:1"], now: leader.now), .idNotFound, .memberNotFound),
-            (try leader.core.promoteMember(other.id, now: leader.now), .memberNotLearner, .memberNotLearner),
+            (try leader.consensus.removeMember(99, now: leader.now), .idNotFound, .memberNotFound),
+            (
+                leader.consensus.updateMember(99, peerURLs: ["http://x:1"], now: leader.now), .idNotFound,
+                .memberNotFound
+            ),
+            (try leader.consensus.promoteMember(other.id, now: leader.now), .memberNotLearner, .memberNotLearner),
         ]
         try group.settle()
         for (change, refusal, error) in cases {
@@ -167,7 +171,7 @@ extension SimulatedMember {
         follower.messages = []
         #expect(late.contains { $0.entries.contains { $0.type == .configurationChange } })
         try group.proposeAsEtcd(.updateNode, Member(id: learner, peerURLs: ["http://127.0.0.1:7"]))
-        for message in late { group.leader.core.step(message) }
+        for message in late { group.leader.step(message) }
         try group.tick(40)
         for member in group.members {
             #expect(member.core.applier.cluster.members[learner]?.peerURLs == ["http://127.0.0.1:7"])
@@ -183,7 +187,7 @@ extension SimulatedMember {
         for port in [8, 7] {
             let context = MemberJSON.encode(Member(id: learner, peerURLs: ["http://127.0.0.1:\(port)"]))
             let change = ConfigurationChange(id: UInt64(port), type: .updateNode, nodeID: learner, context: context)
-            _ = try follower.core.raft.proposeConfigurationChange(change, followedBy: nil)
+            _ = try follower.consensus.raft.proposeConfigurationChange(change, followedBy: nil)
         }
         try group.tick(40)
         let updates = try configurationChanges(group.leader).filter { $0.type == .updateNode }
@@ -193,7 +197,7 @@ extension SimulatedMember {
     }
 
     private func configurationChanges(_ member: SimulatedMember) throws -> [ConfigurationChange] {
-        let log = member.core.log
+        let log = member.consensus.log
         let entries = try log.entries(1..<log.lastIndex + 1, maximumSize: .max)
         return try entries.filter { $0.type == .configurationChange }.map { try ConfigurationChange(decoding: $0.data) }
     }
@@ -242,7 +246,7 @@ extension SimulatedMember {
         for follower in group.followers {
             let messages = follower.messages
             follower.messages = []
-            for message in messages { group.leader.core.step(message) }
+            for message in messages { group.leader.step(message) }
         }
         try group.settle()
         #expect(try group.leader.takeChange(own)?.get() != nil)
@@ -259,7 +263,7 @@ extension SimulatedMember {
         for member in members { member.turn() }
         for follower in group.followers {
             for message in exchange(&follower.messages, with: []) {
-                if leaderKeeps { group.leader.core.step(message) } else { try group.leader.core.raft.step(message) }
+                if leaderKeeps { group.leader.step(message) } else { try group.leader.consensus.raft.step(message) }
             }
         }
         try group.tick(10)
@@ -273,8 +277,8 @@ extension SimulatedMember {
     @Test func aChangeWhoseCallerHasLeftIsNotBegun() throws {
         let group = try Group()
         let leader = group.leader
-        let change = try leader.core.removeMember(group.followers[0].id, now: leader.now)
-        leader.core.membershipChanges.keep(change) { false }
+        let change = try leader.consensus.removeMember(group.followers[0].id, now: leader.now)
+        leader.consensus.membershipChanges.keep(change) { false }
         let next = try leader.add("http://127.0.0.1:9", isLearner: true)
         try group.tick(71)
         #expect(try leader.takeChange(next)?.get().count == 4)
@@ -292,7 +296,7 @@ extension SimulatedMember {
         let passedOn = follower.messages.filter { $0.type == .propose }
         #expect(passedOn.count == 1)
         follower.messages.removeAll { $0.type == .propose }
-        for message in passedOn { try group.leader.core.raft.step(message) }
+        for message in passedOn { try group.leader.consensus.raft.step(message) }
         try group.settle()
         #expect(try group.leader.takeChange(first)?.get().count == 4)
         #expect(follower.takeChange(second) == nil, "the leader has dropped it")
@@ -307,14 +311,14 @@ extension SimulatedMember {
     @Test func aLeaderThatHandsOverPassesOnWhatItKept() throws {
         let group = try Group(arguments: ["--max-learners", "5"])
         let (leader, next, asked) = (group.leader, group.followers[0], group.followers[1])
-        try leader.core.moveLeader(to: next.id, token: 1, now: leader.now)
+        try leader.consensus.moveLeader(to: next.id, token: 1, now: leader.now)
         let change = try asked.add("http://127.0.0.1:10", isLearner: true)
         asked.turn()
         let passedOn = asked.messages
         asked.messages = []
-        for message in passedOn { leader.core.step(message) }
+        for message in passedOn { leader.step(message) }
         try group.settle()
-        #expect(next.core.isLeader)
+        #expect(next.consensus.isLeader)
         #expect(try asked.takeChange(change)?.get().count == 4)
     }
 
@@ -335,10 +339,10 @@ extension SimulatedMember {
         try group.settle()
         let learner = try #require(try leader.takeChange(change)?.get().first(where: \.isLearner))
         #expect(throws: MembershipChangeError.refused(.learnerNotReady)) {
-            try leader.core.promoteMember(learner.id, now: leader.now)
+            try leader.consensus.promoteMember(learner.id, now: leader.now)
         }
         #expect(throws: MembershipChangeError.refused(.idNotFound)) {
-            try leader.core.promoteMember(77, now: leader.now)
+            try leader.consensus.promoteMember(77, now: leader.now)
         }
     }
 
@@ -346,13 +350,13 @@ extension SimulatedMember {
         let group = try Group()
         let leader = group.leader
         let other = group.followers[0]
-        let change = try leader.core.removeMember(other.id, now: leader.now)
+        let change = try leader.consensus.removeMember(other.id, now: leader.now)
         try group.settle()
         #expect(try leader.takeChange(change)?.get().count == 2)
         #expect(!leader.removedSelf)
         // The leader sends nothing to a member that it removed, so that one hears of it from the transport at the latest.
         #expect(group.followers[1].membership.last == .removed(other.id))
-        let again = try leader.core.removeMember(other.id, now: leader.now)
+        let again = try leader.consensus.removeMember(other.id, now: leader.now)
         try group.settle()
         #expect(leader.takeChange(again) == .failure(.refused(.idRemoved)))
     }
@@ -363,13 +367,13 @@ extension SimulatedMember {
         let group = try Group()
         let leader = group.leader
         let asked = ([leader] + group.followers)[asked]
-        let change = try asked.core.removeMember(leader.id, now: asked.now)
+        let change = try asked.consensus.removeMember(leader.id, now: asked.now)
         try group.settle()
-        #expect(!leader.core.isLeader)
+        #expect(!leader.consensus.isLeader)
         #expect(asked.takeChange(change) == nil, "writes may still be on their way through the former leader")
         try group.tick(5)
         #expect(try asked.takeChange(change)?.get().count == 2)
-        let next = try #require(group.followers.first { $0.core.isLeader })
+        let next = try #require(group.followers.first { $0.consensus.isLeader })
         group.trio.cut = [leader.id]
         let id = next.put("a", "1")
         try group.settle()
@@ -380,7 +384,7 @@ extension SimulatedMember {
     @Test func aLeaderThatCannotHandOverIsRemovedAllTheSame() throws {
         let group = try Group()
         let leader = group.leader
-        let change = try leader.core.removeMember(leader.id, now: leader.now)
+        let change = try leader.consensus.removeMember(leader.id, now: leader.now)
         // The followers are asked to take over, and it is lost, as often as the leader asks.
         for _ in 0..<15 {
             leader.tick()
@@ -412,8 +416,8 @@ extension SimulatedMember {
         let (leader, target) = (group.leader, group.followers[0])
         for member in group.trio.members { member.diskStalls = true }
         let changes = try [leader.add("http://127.0.0.1:9"), leader.add("http://127.0.0.1:10")]
-        leader.core.membershipChanges.keep(changes[0]) { true }
-        leader.core.membershipChanges.keep(changes[1]) { false }
+        leader.consensus.membershipChanges.keep(changes[0]) { true }
+        leader.consensus.membershipChanges.keep(changes[1]) { false }
         try group.tick(90)
         for member in group.trio.members { member.diskStalls = false }
         try group.tick(50)
@@ -423,7 +427,7 @@ extension SimulatedMember {
         let from = try group.trio.elect()
         let next = from === target ? leader : target
         next.diskStalls = true
-        try from.core.moveLeader(to: next.id, token: 5, while: { true }, now: from.now)
+        try from.consensus.moveLeader(to: next.id, token: 5, while: { true }, now: from.now)
         try group.tick(90)
         #expect(from.handovers.isEmpty)
     }
@@ -433,9 +437,9 @@ extension SimulatedMember {
         let group = try Group()
         group.trio.cut = [group.leader.id]
         let asked = group.followers[0]
-        let lost = asked.core.updateMember(asked.id, peerURLs: ["http://127.0.0.1:8"], now: asked.now)
+        let lost = asked.consensus.updateMember(asked.id, peerURLs: ["http://127.0.0.1:8"], now: asked.now)
         _ = try group.trio.elect()
-        let change = asked.core.updateMember(asked.id, peerURLs: ["http://127.0.0.1:9"], now: asked.now)
+        let change = asked.consensus.updateMember(asked.id, peerURLs: ["http://127.0.0.1:9"], now: asked.now)
         try group.settle()
         #expect(try asked.takeChange(change)?.get().first { $0.id == asked.id }?.peerURLs == ["http://127.0.0.1:9"])
         #expect(asked.takeChange(lost) == nil)
@@ -444,10 +448,10 @@ extension SimulatedMember {
     @Test func theStrictCheckLooksAtTheConnections() throws {
         let group = try Group()
         let leader = group.leader
-        leader.core.peerActiveSince = { _ in nil }
+        leader.peerActiveSince = { _ in nil }
         #expect(throws: MembershipChangeError.refused(.unhealthy)) { try leader.add("http://127.0.0.1:9") }
         let lax = try Group(arguments: ["--strict-reconfig-check=false"])
-        lax.leader.core.peerActiveSince = { _ in nil }
+        lax.leader.peerActiveSince = { _ in nil }
         _ = try lax.leader.add("http://127.0.0.1:9")
     }
 
@@ -455,7 +459,7 @@ extension SimulatedMember {
     @Test func theLastVoterStays() throws {
         let member = try SimulatedMember(arguments: ["--strict-reconfig-check=false"])
         try member.elect()
-        let change = try member.core.removeMember(member.id, now: member.now)
+        let change = try member.consensus.removeMember(member.id, now: member.now)
         try member.settle()
         #expect(member.takeChange(change) == .failure(.refused(.malformed("removed all voters"))))
         #expect(!member.removedSelf)
@@ -471,7 +475,7 @@ extension SimulatedMember {
         let leader = group.leader
         let before = leader.core.confState
         let other = group.followers[0]
-        try leader.core.raft.proposeConfigurationChange(
+        try leader.consensus.raft.proposeConfigurationChange(
             ConfigurationChangeV2(changes: [
                 .init(type: .removeNode, nodeID: other.id), .init(type: .addNode, nodeID: 77),
             ]))
@@ -481,7 +485,7 @@ extension SimulatedMember {
             #expect(member.core.applier.cluster.members.count == 3)
             #expect(member.core.appliedIndex == leader.core.appliedIndex)
         }
-        let change = try leader.core.removeMember(other.id, now: leader.now)
+        let change = try leader.consensus.removeMember(other.id, now: leader.now)
         try group.settle()
         #expect(try leader.takeChange(change)?.get().count == 2)
     }
@@ -491,7 +495,7 @@ extension SimulatedMember {
         let leader = group.leader
         let other = group.followers[0]
         _ = try leader.add("http://127.0.0.1:9", isLearner: true)
-        _ = try leader.core.removeMember(other.id, now: leader.now)
+        _ = try leader.consensus.removeMember(other.id, now: leader.now)
         try group.settle()
         let cluster = leader.core.applier.cluster
         let confState = leader.core.confState
@@ -507,18 +511,18 @@ extension SimulatedMember {
         let group = try Group()
         let leader = group.leader
         let other = group.followers[0]
-        try leader.core.moveLeader(to: other.id, token: 5, now: leader.now)
+        try leader.consensus.moveLeader(to: other.id, token: 5, now: leader.now)
         try group.settle()
-        #expect(other.core.isLeader)
+        #expect(other.consensus.isLeader)
         #expect(leader.handovers.map(\.token) == [5])
         #expect(leader.handovers.allSatisfy { $0.error == nil })
         #expect(throws: EtcdError.notLeader) {
-            try leader.core.moveLeader(to: other.id, token: 6, now: leader.now)
+            try leader.consensus.moveLeader(to: other.id, token: 6, now: leader.now)
         }
         #expect(throws: EtcdError.badLeaderTransferee) {
-            try other.core.moveLeader(to: 77, token: 6, now: other.now)
+            try other.consensus.moveLeader(to: 77, token: 6, now: other.now)
         }
-        try other.core.moveLeader(to: other.id, token: 7, now: other.now)
+        try other.consensus.moveLeader(to: other.id, token: 7, now: other.now)
         try group.settle()
         #expect(other.handovers.map(\.token) == [7])
     }
@@ -527,19 +531,19 @@ extension SimulatedMember {
         let group = try Group()
         let (leader, target, follower) = (group.leader, group.followers[0], group.followers[1])
         let write = follower.put("a", "1")
-        follower.core.read(7)
+        follower.consensus.read(7)
         follower.turn()
         let late = exchange(&follower.messages, with: [])
-        try leader.core.moveLeader(to: target.id, token: 5, now: leader.now)
+        try leader.consensus.moveLeader(to: target.id, token: 5, now: leader.now)
         // Until the old leader has stepped down, and knows no other.
         for (from, to) in [(leader, target), (target, leader)] {
             try from.settle()
-            for message in from.messages where message.to == to.id { to.core.step(message) }
+            for message in from.messages where message.to == to.id { to.step(message) }
         }
-        try #require(leader.core.leader == 0)
+        try #require(leader.consensus.leader == 0)
         leader.take(.messages(late))
         try group.tick(2)
-        #expect(target.core.isLeader && follower.readyReads == [7] && follower.failedReads.isEmpty)
+        #expect(target.consensus.isLeader && follower.readyReads == [7] && follower.failedReads.isEmpty)
         #expect(follower.takeReply(write) != nil)
     }
 
@@ -548,17 +552,17 @@ extension SimulatedMember {
     func writesThatWaitedForATransferLeaveTogether(succeeds: Bool) throws {
         let group = try Group()
         let (leader, target, follower) = (group.leader, group.followers[0], group.followers[1])
-        leader.loop.requests.allowance = 1_000
-        try leader.core.moveLeader(to: target.id, token: 5, now: leader.now)
+        leader.loop.writeAllowance = 1_000
+        try leader.consensus.moveLeader(to: target.id, token: 5, now: leader.now)
         for key in 0..<5 { follower.put("\(key)", String(repeating: "v", count: 900)) }
         follower.turn()
         leader.take(.messages(exchange(&follower.messages, with: [])))
         leader.turn()
-        let before = target.core.raft.basicStatus.lastIndex
+        let before = target.consensus.raft.basicStatus.lastIndex
         if !succeeds { (leader.messages, target.diskStalls, follower.diskStalls) = ([], true, true) }
         try group.tick(52)
-        #expect(target.core.isLeader == succeeds)
-        #expect(target.core.raft.basicStatus.lastIndex == before + (succeeds ? 6 : 5))
+        #expect(target.consensus.isLeader == succeeds)
+        #expect(target.consensus.raft.basicStatus.lastIndex == before + (succeeds ? 6 : 5))
     }
 
     @Test func aWriteThatAFormerLeaderPassesOnLateSucceeds() throws {
@@ -567,7 +571,7 @@ extension SimulatedMember {
         _ = follower.request(.put, Requests.put("a", "1"), ticket: 1)
         follower.turn()
         let late = exchange(&follower.messages, with: [])
-        try leader.core.moveLeader(to: target.id, token: 5, now: leader.now)
+        try leader.consensus.moveLeader(to: target.id, token: 5, now: leader.now)
         try group.tick(30)
         leader.take(.messages(late))
         try group.settle()
@@ -578,7 +582,7 @@ extension SimulatedMember {
         let group = try Group()
         let (leader, other) = (group.leader, group.followers[0])
         other.diskStalls = true
-        try leader.core.moveLeader(to: other.id, token: 5, now: leader.now)
+        try leader.consensus.moveLeader(to: other.id, token: 5, now: leader.now)
         try group.tick(25)
         #expect(leader.handovers.isEmpty)
         other.diskStalls = false
@@ -591,8 +595,8 @@ extension SimulatedMember {
         let leader = group.leader
         let other = group.followers[0]
         group.trio.cut = [other.id]
-        leader.core.peerActiveSince = { [away = other.id] in $0 == away ? nil : .min }
-        try leader.core.moveLeader(to: other.id, token: 5, now: leader.now)
+        leader.peerActiveSince = { [away = other.id] in $0 == away ? nil : .min }
+        try leader.consensus.moveLeader(to: other.id, token: 5, now: leader.now)
         let id = leader.put("a", "1")
         try group.tick(12)
         #expect(leader.handovers.map(\.token) == [5])
@@ -604,29 +608,34 @@ extension SimulatedMember {
         let group = try Group()
         let (leader, others) = (group.leader, group.followers)
         for (member, next) in zip(others, [others[1].id, nil]) {
-            member.loop.take(request: .prepareToStop {})
-            try group.tick(1)
-            #expect(leader.core.successor == next)
+            member.raftLoop.take(request: .prepareToStop {})
+            member.turn()
+            for case .ask(_, .unfit(let notice), _) in member.raftErrands.map(\.work) { leader.consensus.take(notice) }
+            #expect(leader.consensus.successor == next)
         }
+        // A notice holds only while it is repeated.
+        for member in others { member.raftErrands = [] }
+        try group.tick(10)
+        #expect(leader.consensus.successor != nil)
     }
 
     @Test(arguments: [0, 1]) func aStopKeepsTheTargetOfATransfer(target: Int) throws {
         let group = try Group()
         let (leader, target) = (group.leader, group.followers[target])
-        try leader.core.moveLeader(to: target.id, token: 5, now: leader.now)
-        #expect(leader.core.successor == target.id)
+        try leader.consensus.moveLeader(to: target.id, token: 5, now: leader.now)
+        #expect(leader.consensus.successor == target.id)
     }
 
     @Test func theSuccessorIsTheVoterConnectedForLongest() throws {
         let group = try Group()
         let leader = group.leader
         let others = group.followers
-        leader.core.peerActiveSince = { $0 == others[1].id ? 5 : 9 }
-        #expect(leader.core.successor == others[1].id)
-        leader.core.peerActiveSince = { $0 == others[0].id ? 9 : nil }
-        #expect(leader.core.successor == others[0].id)
-        leader.core.peerActiveSince = { _ in nil }
-        #expect(leader.core.successor == nil)
-        #expect(others[0].core.successor == nil)
+        leader.peerActiveSince = { $0 == others[1].id ? 5 : 9 }
+        #expect(leader.consensus.successor == others[1].id)
+        leader.peerActiveSince = { $0 == others[0].id ? 9 : nil }
+        #expect(leader.consensus.successor == others[0].id)
+        leader.peerActiveSince = { _ in nil }
+        #expect(leader.consensus.successor == nil)
+        #expect(others[0].consensus.successor == nil)
     }
 }

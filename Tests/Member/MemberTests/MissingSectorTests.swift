@@ -4,6 +4,7 @@ import EtcdRaftMessages
 import EtcdWriteAheadLog
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Zeros in the last segment of a log: a start tells those of a crash from those of a damaged disk.
@@ -70,7 +71,7 @@ import Testing
             var image = whole
             image.files[path]?.replaceSubrange(sector..<sector + 512, with: [UInt8](repeating: 0, count: 512))
             let member = try image.start()
-            #expect(member.core.log.lastIndex >= lastIndex - UInt64(Self.writes))
+            #expect(member.consensus.log.lastIndex >= lastIndex - UInt64(Self.writes))
         }
     }
 
@@ -86,8 +87,8 @@ import Testing
             image.files[path]?[frame + 9] ^= 1
             if [2, 3].contains(bytes[frame + 9]), let member = try? image.start() {
                 #expect(
-                    try member.core.log.entries(1..<member.core.log.lastIndex + 1, maximumSize: .max)
-                        == expected.core.log.entries(1..<expected.core.log.lastIndex + 1, maximumSize: .max),
+                    try member.consensus.log.entries(1..<member.consensus.log.lastIndex + 1, maximumSize: .max)
+                        == expected.consensus.log.entries(1..<expected.consensus.log.lastIndex + 1, maximumSize: .max),
                     "frame at \(frame)")
             }
             frame += 8 + (Int(bytes[frame]) + Int(bytes[frame + 1]) << 8 + 7) / 8 * 8

@@ -1,6 +1,7 @@
 import EtcdAPI
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// In which order requests reach the log while it is full.
@@ -21,7 +22,7 @@ import Testing
     @Test func aLeadersOwnEntriesKeepNoWriteFromASlowLog() throws {
         let member = try SimulatedMember()
         try member.elect()
-        func proposeOwn() { #expect(member.core.tryPropose([member.core.entryWithoutEffect()])) }
+        func proposeOwn() { #expect(member.consensus.tryPropose([member.consensus.entryWithoutEffect()])) }
         proposeOwn()
         member.turn()
         for round in 0..<5 {

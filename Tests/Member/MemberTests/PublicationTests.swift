@@ -1,6 +1,7 @@
 import EtcdMembership
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// When a member that starts is ready to serve.
@@ -13,7 +14,7 @@ import Testing
     private func group() throws -> (Trio, leader: SimulatedMember) {
         let trio = try Trio(seed: 1)
         let leader = try trio.elect()
-        leader.core.decideClusterVersion([.server, .server, .server], now: leader.now)
+        leader.decideClusterVersion([.server, .server, .server], now: leader.now)
         for member in trio.members { start(member) }
         try trio.settle()
         #expect(trio.members.allSatisfy { $0.isReady })
@@ -34,7 +35,7 @@ import Testing
         trio.cut = []
         for _ in 0..<20 where !away.isReady { try trio.tick() }
         #expect(away.firstContents == ["a": "new"])
-        #expect(away.core.term == leader.core.term)
+        #expect(away.consensus.term == leader.consensus.term)
     }
 
     /// A leader of etcd 3.4 would crash at a request of the wrong form.
@@ -47,7 +48,7 @@ import Testing
         start(restarted)
         trio.cut = []
         for _ in 0..<5 { try trio.tick() }
-        #expect(restarted.core.leader == leader.core.settings.memberID && !restarted.isReady)
+        #expect(restarted.consensus.leader == leader.core.settings.memberID && !restarted.isReady)
         restarted.core.peerVersion = { _ in .server }
         for _ in 0..<5 where !restarted.isReady { try trio.tick() }
         #expect(restarted.isReady)
@@ -67,7 +68,7 @@ import Testing
     @Test func aLoneMemberWaitsForNothing() throws {
         let member = try SimulatedMember()
         try member.elect()
-        member.core.decideClusterVersion([.server], now: member.now)
+        member.decideClusterVersion([.server], now: member.now)
         try member.settle()
         let before = member.now
         try member.restart()
@@ -87,9 +88,9 @@ import Testing
         leader.tick()
         try leader.settle()
         let ownID = restarted.core.settings.memberID
-        for message in leader.messages where message.to == ownID { restarted.core.step(message) }
+        for message in leader.messages where message.to == ownID { restarted.step(message) }
         try restarted.settle()
-        #expect(restarted.core.leader == leader.core.settings.memberID && !restarted.isReady)
+        #expect(restarted.consensus.leader == leader.core.settings.memberID && !restarted.isReady)
         restarted.messages = []
         trio.cut = [leader.core.settings.memberID]
         let next = try trio.elect()

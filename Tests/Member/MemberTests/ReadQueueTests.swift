@@ -1,5 +1,6 @@
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Which reads share a round, and what releases them.

@@ -1,5 +1,6 @@
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Ids of requests: the member, the time at which the run began, a count.
@@ -20,8 +21,8 @@ import Testing
     func idsFollowOneAnother(_ given: Case) {
         var ids = RequestIDs(memberID: given.member, startedAt: given.milliseconds, series: .clients)
         #expect(ids.next() == given.first)
-        #expect(ids.next() == given.first + RequestIDs.stride)
-        #expect(ids.current == given.first + RequestIDs.stride)
+        #expect(ids.next() == given.first + RequestIDs.Series.clients.stride)
+        #expect(ids.current == given.first + RequestIDs.Series.clients.stride)
     }
 
     @Test func noTwoSeriesRunsOrMembersShareAnID() {
@@ -30,9 +31,10 @@ import Testing
             RequestIDs(memberID: 1, startedAt: 1000, series: .member),
             RequestIDs(memberID: 1, startedAt: 1001, series: .clients),
             RequestIDs(memberID: 1, startedAt: 1001, series: .member),
+            RequestIDs(memberID: 1, startedAt: 1000, series: .consensus),
             RequestIDs(memberID: 2, startedAt: 1000, series: .clients),
         ]
         var seen: Set<UInt64> = []
-        for index in all.indices { for _ in 0..<100 { #expect(seen.insert(all[index].next()).inserted) } }
+        for index in all.indices { for _ in 0..<60 { #expect(seen.insert(all[index].next()).inserted) } }
     }
 }

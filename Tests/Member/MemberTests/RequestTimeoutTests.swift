@@ -1,5 +1,6 @@
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// A write times out when it is lost or the log stands still, and not because it waits its turn.
@@ -32,8 +33,8 @@ struct RequestTimeoutTests {
         try script.play(["put lost 1"])
         try script.play(["lose", "pass 100"])
         for _ in 0..<13 { try script.play(["put later 1", "pass 500"]) }
-        #expect(script.loop.waitingRequests == 1)
+        #expect(script.raftLoop.waitingRequests == 1)
         try script.play(["put later 1", "pass 500"])
-        #expect(script.loop.waitingRequests == 0)
+        #expect(script.raftLoop.waitingRequests == 0)
     }
 }

@@ -15,11 +15,12 @@ import EtcdWireFormat
 import EtcdWriteAheadLog
 import TestSupport
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// A member on a disk in memory, driven step by step in one thread.
 ///
-/// It stands in for the server's threads around the shipped ``MemberLoop``, ``LogBatch`` and ``BackendWork``, and decides
+/// It takes the place of the server's threads around the two shipped loops, ``LogBatch`` and ``BackendWork``, and decides
 /// nothing. The test says when each thread gets on: the log is written and synchronised later, a commit of the backend is run
 /// and finished at chosen moments.
 final class SimulatedMember {
@@ -30,6 +31,10 @@ final class SimulatedMember {
     private let thresholds: MemberThresholds
     private(set) var opened: OpenedMember
     private(set) var loop: MemberLoop
+    private(set) var raftLoop: ConsensusLoop
+    /// What Raft's loop has reported, and the state machine's has not taken yet.
+    private var reports: [ConsensusReport] = []
+    private var clientIDs: RequestIDs
     private(set) var stopsAsRemoved = false
     private(set) var work: BackendWork
     /// Milliseconds on the clock of the test.
@@ -41,7 +46,12 @@ final class SimulatedMember {
     /// test says so.
     var actsUnasked: Bool {
         get { loop.pace.actsUnasked }
-        set { loop.pace.actsUnasked = newValue }
+        set { (loop.pace.actsUnasked, raftLoop.pace.actsUnasked) = (newValue, newValue) }
+    }
+
+    var peerActiveSince: (UInt64) -> Int64? {
+        get { core.peerActiveSince }
+        set { (core.peerActiveSince, consensus.peerActiveSince) = (newValue, newValue) }
     }
 
     /// Orders for the log that were not written yet, and the batch that was written and not synchronised.
@@ -55,9 +65,11 @@ final class SimulatedMember {
     var orders: [Message] { logOrders.compactMap { if case .append(let message) = $0 { message } else { nil } } }
 
     /// What the loop gave out for requests that came as its events, until the test takes it.
-    var answers: [MemberLoop.Answer] = []
-    var answeredReads: [(reads: MemberLoop.Reads, error: EtcdError?)] = []
+    var answers: [ConsensusLoop.Answer] = []
+    var answeredReads: [(reads: ConsensusLoop.Reads, error: EtcdError?)] = []
     var errands: [Errand] = []
+    var raftErrands: [ConsensusErrand] = []
+    var renewals: [RenewalAnswer] = []
     /// Why the process would have ended.
     private(set) var end: EndReason?
     /// What the core gave out, until the test takes it.
@@ -81,6 +93,8 @@ final class SimulatedMember {
     var diskStalls = false
     /// The same for the orders for the backend, while the member acts unasked.
     var databaseStalls = false
+    /// Whether the state machine's loop gets no turns, as during a page fault.
+    var waitsForFile = false
     /// If not, a leader's snapshot waits for ``runCommit()`` and ``finishCommit()``.
     var installsAtOnce = true
     /// The pairs that the member served first. It becomes ready only if it acts unasked.
@@ -90,6 +104,7 @@ final class SimulatedMember {
     var ordered: ((Message) -> Void)?
 
     var core: MemberCore { opened.core }
+    var consensus: Consensus { opened.consensus }
     var store: Store { core.applier.store }
 
     /// A member called `name` of the cluster that `cluster` lists as `--initial-cluster` does.
@@ -120,7 +135,19 @@ final class SimulatedMember {
         pace.comparisonPause = 3_600_000
         pace.actsUnasked = false
         loop = MemberLoop(opened.core, parsed, now: 1_000, pace: pace)
+        raftLoop = Self.raftLoop(for: opened, parsed, now: 1_000, actsUnasked: false)
+        clientIDs = RequestIDs(memberID: opened.memberID, startedAt: 1, series: .clients)
         work = Self.work(for: opened, parsed, disk)
+    }
+
+    private static func raftLoop(
+        for opened: OpenedMember, _ configuration: MemberConfiguration, now: Int64, actsUnasked: Bool
+    ) -> ConsensusLoop {
+        var pace = ConsensusLoop.Pace()
+        pace.actsUnasked = actsUnasked
+        opened.consensus.load = opened.core.load
+        return ConsensusLoop(
+            opened.consensus, advancesFirstElection: configuration.advancesFirstElection, now: now, pace: pace)
     }
 
     private static func work(
@@ -148,54 +175,84 @@ final class SimulatedMember {
 
     // MARK: Turns
 
-    /// One turn of the loop; notes what it gives out.
+    /// A turn of the state machine's loop between two of Raft's; notes what they give out.
     func turn() {
+        raftTurn()
+        guard !waitsForFile else { return }
         loop.wake(at: now)
+        takeReports()
         let dispatch = loop.advance()
-        messages += dispatch.messages
         snapshots += dispatch.snapshots
-        for message in dispatch.appends { order(message) }
-        logOrders += dispatch.recorded.map { .record($0) }
         let orders = loop.settle()
         end = end ?? dispatch.end ?? orders.end
         backendOrders += orders.backendWork
-        answers += orders.answers.byOrigin.joined()
-        answeredReads += orders.reads
         errands += orders.errands
-        if orders.stopsAsRemoved { stopsAsRemoved = true }
         note(orders.applied)
         for body in orders.callbacks { body() }
         if orders.becomesReady { firstContents = (try? contents()) ?? [:] }
+        raftLoop.take(.applied(loop.takeReport()))
+        raftTurn()
         guard actsUnasked else { return }
         beginCommitIfDue()
         if loop.compactIfDue() { loop.compactionStepped(until: now) }
     }
 
+    private func takeReports() {
+        for report in exchange(&reports, with: []) { loop.take(.raft(report)) }
+    }
+
+    private func raftTurn() {
+        raftLoop.wake(at: now)
+        let orders = raftLoop.turn()
+        messages += orders.messages
+        for message in orders.appends { order(message) }
+        logOrders += orders.records.map { .record($0) }
+        if let report = orders.report { reports.append(report) }
+        answers += orders.answers.byOrigin.joined()
+        answeredReads += orders.reads
+        renewals += orders.renewals
+        raftErrands += orders.errands
+        for reply in orders.replies { reply() }
+        if orders.stopsAsRemoved { stopsAsRemoved = true }
+        readyReads += orders.done.readyReads
+        failedReads += orders.done.failedReads
+        changes += orders.done.changes
+        handovers += orders.done.handovers
+        if orders.done.removedSelf { removedSelf = true }
+        diskNotices += orders.done.diskNotices
+    }
+
     private func note(_ output: MemberCore.Output) {
         outcomes += output.outcomes
-        readyReads += output.readyReads
-        failedReads += output.failedReads
         commits += output.commits
         membership += output.membership
-        changes += output.changes
-        handovers += output.handovers
-        if output.removedSelf { removedSelf = true }
         if output.restored { restorations += 1 }
         if output.wantsCommit { wantsCommit = true }
         if let refusal = output.refusal { self.refusal = refusal }
-        diskNotices += output.diskNotices
     }
 
-    /// Hands `event` to the loop, as at the beginning of a turn.
+    /// Hands `event` to the state machine's loop, as at the beginning of a turn.
     func take(_ event: MemberLoop.Event) {
         loop.wake(at: now)
         loop.take(event)
     }
 
+    /// The same for Raft's loop.
+    func take(_ event: ConsensusLoop.Event) {
+        raftLoop.wake(at: now)
+        raftLoop.take(event)
+    }
+
+    /// Gives Raft a message at once. A leader's snapshot is not compared with the store first.
+    func step(_ message: Message) {
+        if message.type == .snapshot, message.term >= consensus.term, !core.admitsSnapshot(message) { return }
+        consensus.step(message)
+    }
+
     /// One heartbeat interval passes.
     func tick() {
         now += Self.heartbeat
-        if actsUnasked { turn() } else { core.tick() }
+        if actsUnasked { turn() } else { consensus.tick() }
     }
 
     /// More rounds than any test needs until its member has nothing to do.
@@ -206,14 +263,19 @@ final class SimulatedMember {
         for _ in 0..<Self.maximumRounds {
             turn()
             if !diskStalls { try workOnDisk() }
-            if core.raft.hasReady || core.hasMoreToApply || !(logOrders.isEmpty || diskStalls) { continue }
+            if hasMoreToDo { continue }
             turn()
+            if hasMoreToDo { continue }
             let isBackendAtRest = backendOrders.isEmpty || databaseStalls
-            if !actsUnasked || diskStalls || loop.deadline > now && logOrders.isEmpty && isBackendAtRest {
-                return
-            }
+            let isAtRest = raftLoop.deadline > now && (waitsForFile || loop.deadline > now && isBackendAtRest)
+            if !actsUnasked || diskStalls || isAtRest { return }
         }
         throw StartError("the member does not come to rest")
+    }
+
+    private var hasMoreToDo: Bool {
+        consensus.raft.hasReady || !(logOrders.isEmpty || diskStalls)
+            || !waitsForFile && (core.hasMoreToApply || !reports.isEmpty || !core.requests.isEmpty)
     }
 
     private func workOnDisk() throws {
@@ -223,7 +285,7 @@ final class SimulatedMember {
             guard !databaseStalls else { return }
             try runCommit()
             try finishCommit()
-        } else if wantsCommit && core.isLeader {
+        } else if wantsCommit && consensus.isLeader {
             try commitNow()
         }
     }
@@ -231,7 +293,7 @@ final class SimulatedMember {
     /// Starts an election as the server does: when the log's first entries have told who votes.
     func elect() throws {
         try settle()
-        core.campaign()
+        consensus.campaign()
         try settle()
     }
 
@@ -261,11 +323,12 @@ final class SimulatedMember {
             take(.snapshotSaved(record.snapshot))
         }
         guard installsAtOnce, batch.appended.contains(where: { $0.snapshot?.isEmpty == false }) else { return }
-        while !loop.isBackendIdle {
+        repeat {
             turn()
             try runCommit()
             try finishCommit()
-        }
+        } while !loop.isBackendIdle || loop.schedule.mayRestore
+        turn()
     }
 
     /// Everything that was ordered becomes durable.
@@ -289,7 +352,7 @@ final class SimulatedMember {
         file.close()
         try disk.rename("\(path).tmp", to: path)
         try disk.synchronizeDirectory(opened.snapshots.path)
-        core.step(message)
+        step(message)
     }
 
     // MARK: The backend
@@ -337,6 +400,7 @@ final class SimulatedMember {
         for case .committed(_, _?) in results {
             turn()
             try drainLog()
+            turn()
         }
     }
 
@@ -360,7 +424,7 @@ final class SimulatedMember {
     @discardableResult
     func propose(_ kind: RaftRequestView.Kind, _ request: [UInt8]) -> UInt64 {
         let id = core.nextRequestID()
-        core.propose([(id, request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id) })], now: now)
+        consensus.propose([(id, request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id) })], now: now)
         return id
     }
 
@@ -371,10 +435,26 @@ final class SimulatedMember {
 
     /// Hands a request to the loop, as a client's connection does; its answer comes in ``answers``. Returns its id.
     func request(_ kind: RaftRequestView.Kind, _ request: [UInt8], ticket: UInt32) -> UInt64 {
-        let id = core.nextRequestID()
+        let id = clientIDs.next()
         let entry = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id) }
-        let proposal = MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: 0, ticket: ticket)
-        take(.proposals(MemberLoop.Proposals(origin: 0, proposals: [proposal], arrival: 0)))
+        let proposal = ConsensusLoop.Proposal(id: id, kind: kind, entry: entry, cost: 0, ticket: ticket)
+        take(.proposals(ConsensusLoop.Proposals(origin: 0, proposals: [proposal], arrival: 0)))
+        return id
+    }
+
+    /// Lets a leader decide the cluster's version from those of the servers, and returns the one that it proposes.
+    @discardableResult
+    func decideClusterVersion(_ servers: [ClusterVersion?], now: Int64) -> ClusterVersion? {
+        loop.wake(at: now)
+        takeReports()
+        return loop.run { VersionRounds.decide(servers, &$0) }
+    }
+
+    /// Proposes the member's name and client URLs, and returns the request's id.
+    @discardableResult
+    func publish(_ attributes: PublishedAttributes, now: Int64) -> UInt64 {
+        let id = core.nextRequestID()
+        consensus.propose([(id, core.clusterEntries.publication(of: attributes, id: id))], now: now)
         return id
     }
 
@@ -415,9 +495,11 @@ final class SimulatedMember {
         runs += 1
         firstContents = nil
         end = nil
-        (logOrders, batch, backendOrders, backendResults) = ([], nil, [], [])
+        (logOrders, batch, backendOrders, backendResults, reports) = ([], nil, [], [], [])
         opened = try Self.open(configuration, disk, thresholds, seed: random.next(), run: runs)
         loop = MemberLoop(opened.core, configuration, now: now, pace: loop.pace)
+        raftLoop = Self.raftLoop(for: opened, configuration, now: now, actsUnasked: actsUnasked)
+        clientIDs = RequestIDs(memberID: opened.memberID, startedAt: runs, series: .clients)
         work = Self.work(for: opened, configuration, disk)
     }
 
@@ -431,7 +513,7 @@ final class SimulatedMember {
     func stop() throws {
         try settle()
         try commitNow()
-        if let message = loop.lastAppend() { order(message) }
+        if let message = raftLoop.lastAppend() { order(message) }
         try drainLog()
         work.cancelDefragmentation()
         try opened.log.close()

@@ -3,6 +3,7 @@ import EtcdApplier
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdLineage
 import EtcdMVCC
 import EtcdMembership
 import EtcdRaftMessages
@@ -10,6 +11,7 @@ import EtcdWriteAheadLog
 import TestSupport
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Snapshots from a leader to a member that the log no longer reaches.
@@ -75,7 +77,7 @@ import Testing
                 #expect(try member.store.view().hashByRevision(0) == expected)
                 #expect(try member.contents() == contents)
                 #expect(core.applier.lessor.leases().sorted() == leader.core.applier.lessor.leases().sorted())
-                #expect(core.applier.lessor.isPrimary == core.isLeader)
+                #expect(core.applier.lessor.isPrimary == member.consensus.isLeader)
                 #expect(core.applier.cluster == leader.core.applier.cluster)
                 #expect(core.confState == leader.core.confState)
                 let keys = try core.applier.lessor.timeToLive(id: 7, now: member.now, keys: true).keys
@@ -91,10 +93,10 @@ import Testing
         let publisher = late.store.publisher
         let before = publisher.latest()
         let lost = late.put("lost", "1")
-        late.core.read(1)
+        late.consensus.read(1)
         late.turn()
         late.messages = []
-        #expect(late.core.log.lastIndex < scene.leader.core.log.firstIndex)
+        #expect(late.consensus.log.lastIndex < scene.leader.consensus.log.firstIndex)
         try scene.heal()
         #expect(scene.trio.carried == [scene.lateID: 1])
         #expect(late.restorations == 1)
@@ -137,8 +139,10 @@ import Testing
 
         // It could not campaign.
         try scene.heal(ticks: 2)
-        #expect(scene.leader.core.bestFollower == third.core.settings.memberID)
-        #expect(scene.leader.core.unfit == [scene.lateID])
+        scene.late.raftLoop.tellIfUnfit()
+        try scene.trio.settle()
+        #expect(scene.leader.consensus.bestFollower == third.core.settings.memberID)
+        #expect(scene.leader.consensus.isUnfit(scene.lateID))
 
         for _ in 0..<3 {
             try scene.late.runCommit()
@@ -146,7 +150,7 @@ import Testing
             scene.late.turn()
         }
         try scene.heal()
-        #expect(scene.trio.carried == [scene.lateID: 1] && scene.leader.core.unfit.isEmpty)
+        #expect(scene.trio.carried == [scene.lateID: 1] && !scene.late.consensus.isUnfitToLead)
         try scene.check()
     }
 
@@ -162,15 +166,15 @@ import Testing
         #expect(late.orders.contains { $0.snapshot?.isEmpty == false })
         try late.writeLog()
         // The log has it; the state machine is not exchanged yet. Neither the end of the leader nor its wish makes it lead.
-        let term = late.core.term
-        late.core.campaign()
-        late.core.leaderIsGone(scene.leader.core.settings.memberID)
+        let term = late.consensus.term
+        late.consensus.campaign()
+        late.consensus.leaderIsGone(scene.leader.core.settings.memberID)
         for _ in 0..<50 { late.tick() }
         late.turn()
-        #expect(late.core.term == term)
+        #expect(late.consensus.term == term)
         #expect(!late.messages.contains { $0.type == .preVote || $0.type == .vote })
         try late.synchronizeLog()
-        late.core.campaign()
+        late.consensus.campaign()
         late.turn()
         #expect(late.messages.contains { $0.type == .preVote }, "now it stands for election")
     }
@@ -190,7 +194,7 @@ import Testing
             try scene.trio.settle()
             try scene.saveSnapshot()
         }
-        #expect(scene.leader.core.log.firstIndex <= place.index + 1)
+        #expect(scene.leader.consensus.log.firstIndex <= place.index + 1)
         scene.trio.carriesSnapshots = true
         scene.trio.cut = [scene.lateID]
         try scene.trio.tick()
@@ -207,7 +211,7 @@ import Testing
         try scene.put("m", "1")
         try scene.trio.settle()
         try scene.saveSnapshot()
-        #expect(scene.leader.core.log.firstIndex == scene.leader.core.snapshotIndex + 1)
+        #expect(scene.leader.consensus.log.firstIndex == scene.leader.core.snapshotIndex + 1)
     }
 
     @Test(arguments: [false, true]) func oneEntryFollowsASnapshot(isWrittenMeanwhile: Bool) throws {
@@ -220,7 +224,7 @@ import Testing
         try scene.trio.settle()
         scene.leader.take(.snapshotReported(to: scene.lateID, succeeded: true))
         try scene.trio.settle()
-        #expect(scene.leader.core.committedIndex == index + 1)
+        #expect(scene.leader.consensus.committedIndex == index + 1)
     }
 
     @Test func aSnapshotThatWasLostIsSentAgain() throws {
@@ -244,7 +248,7 @@ import Testing
         scene.leader.core.hold(
             Message(
                 type: .snapshot, to: scene.lateID, from: scene.leader.core.settings.memberID,
-                term: scene.leader.core.term - 1, snapshot: Snapshot(metadata: .init(index: 5, term: 1))))
+                term: scene.leader.consensus.term - 1, snapshot: Snapshot(metadata: .init(index: 5, term: 1))))
         try scene.put("a", "1")
         try scene.trio.settle()
         #expect(scene.leader.snapshots.isEmpty)
@@ -254,7 +258,7 @@ import Testing
     @Test func fewSnapshotsAreUnderWayAtATime() throws {
         let trio = try Scene().trio
         let leader = try #require(trio.leader)
-        let term = leader.core.term
+        let term = leader.consensus.term
         for member in 1...40 as ClosedRange<UInt64> {
             leader.core.hold(
                 Message(type: .snapshot, to: member, term: term, snapshot: Snapshot(metadata: .init(index: 5))))
@@ -344,7 +348,7 @@ import Testing
             let late = scene.late
             let path = late.opened.snapshots.databasePath(index: index)
             if isMissing {
-                late.core.step(message)
+                late.step(message)
             } else {
                 try late.receiveSnapshot(message, late.core.applier.backend.snapshot())
             }

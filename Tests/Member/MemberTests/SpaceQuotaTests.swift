@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdApplier
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// When requests are turned away because the file is full.
@@ -12,11 +13,12 @@ import Testing
             (1_000, 2_000, 0, false), (-1, 1 << 40, 1 << 40, true),
         ] as [(Int64, Int, Int, Bool)])
     func aRequestFitsWhenItsCostLeavesRoom(quota: Int64, size: Int, cost: Int, fits: Bool) {
-        #expect(SpaceQuota(bytes: quota).fits(cost: cost, size: size) == fits)
+        let settings = MemberSettings(memberID: 1, electionMilliseconds: 1_000, electionTicks: 10, quotaBytes: quota)
+        #expect(settings.fits(cost: cost, size: size) == fits)
     }
 
     @Test func theAlarmIsProposedOnceInTheTimeOfARequest() {
-        var quota = SpaceQuota(bytes: 0)
+        var quota = SpaceAlarm()
         var proposed: [Bool] = []
         for now: Int64 in [100, 149, 150] { proposed.append(quota.shallPropose(now: now, timeout: 50)) }
         // Once it is raised, a disarm makes the next one due at once.

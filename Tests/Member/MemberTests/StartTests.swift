@@ -6,6 +6,7 @@ import EtcdWriteAheadLog
 import TestSupport
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Starts from what killed members and damaged disks leave behind.
@@ -23,7 +24,7 @@ import Testing
     func whatTheDatabaseHasAppliedCounts(inLog: Int, forced: Bool) throws {
         let member = try forced ? SimulatedMember(name: "b", cluster: Self.cluster) : SimulatedMember()
         try member.settle()
-        let last = member.core.log.lastIndex
+        let last = member.consensus.log.lastIndex
         let log = member.opened.log
         // The log holds some of three writes, and does not say that they are committed; the database has all of them.
         try log.append((0..<UInt64(inLog)).map { entry(last + $0 + 1, put: "k\($0)") })
@@ -39,7 +40,7 @@ import Testing
             name: forced ? "b" : "default", cluster: forced ? Self.cluster : "", disk: member.disk, arguments: arguments
         )
         try next.elect()
-        #expect(next.core.isLeader && next.core.confState.voters.count == 1)
+        #expect(next.consensus.isLeader && next.core.confState.voters.count == 1)
         let id = next.put("after", "1")
         try next.settle()
         #expect(next.takeReply(id) != nil)
@@ -86,16 +87,16 @@ import Testing
         let leader = try trio.elect()
         for member in trio.members {
             let url = "http://\(member.configuration.name)"
-            member.core.publish(.init(name: member.configuration.name, clientURLs: [url]), now: member.now)
+            member.publish(.init(name: member.configuration.name, clientURLs: [url]), now: member.now)
             try trio.settle()
         }
-        leader.core.decideClusterVersion([.server, .server, .server], now: leader.now)
+        leader.decideClusterVersion([.server, .server, .server], now: leader.now)
         leader.put("a", "1")
         try trio.settle()
         for member in trio.members { try member.commitNow() }
         let hashes = try trio.members.map { try $0.core.applier.backend.snapshot().hash() }
         #expect(Set(hashes).count == 1)
-        for member in trio.members where !member.core.isLeader {
+        for member in trio.members where !member.consensus.isLeader {
             try member.restart()
             for _ in 0..<3 { try trio.tick() }
             try member.commitNow()
@@ -140,7 +141,7 @@ import Testing
 
         try member.reopen()
         #expect(member.opened.directory.notes.count == (isDamaged ? 1 : 0))
-        #expect(member.opened.directory.snapshot.metadata.index < member.core.log.lastIndex)
+        #expect(member.opened.directory.snapshot.metadata.index < member.consensus.log.lastIndex)
         #expect(newest.contains(String(member.opened.directory.snapshot.metadata.index, radix: 16)) == !isDamaged)
         try member.elect()
         #expect(try member.contents() == expected)
@@ -150,7 +151,7 @@ import Testing
     @Test func aLogThatLostItsEndIsRefused() throws {
         let member = try SimulatedMember()
         try member.settle()
-        let state = HardState(term: 1, commit: member.core.log.lastIndex + 5)
+        let state = HardState(term: 1, commit: member.consensus.log.lastIndex + 5)
         try member.opened.log.append([], hardState: state)
         try member.stop()
         #expect {

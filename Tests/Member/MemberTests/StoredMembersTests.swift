@@ -3,6 +3,7 @@ import EtcdMembership
 import EtcdRaftMessages
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// The database's list of members, by which etcd goes from 3.6 on, after what older versions left in it.
@@ -29,9 +30,9 @@ import Testing
         }
         try leader.commitNow()
         if byVersion {
-            leader.core.decideClusterVersion([.server, .server, .server], now: leader.now)
+            leader.decideClusterVersion([.server, .server, .server], now: leader.now)
         } else {
-            leader.core.publish(.init(name: "leader", clientURLs: ["http://x:2"]), now: leader.now)
+            leader.publish(.init(name: "leader", clientURLs: ["http://x:2"]), now: leader.now)
         }
         try trio.settle()
         for member in trio.members { try member.commitNow() }
@@ -50,7 +51,7 @@ import Testing
         for (type, id) in changes {
             let context = MemberJSON.encode(Member(id: id, peerURLs: ["http://127.0.0.1:\(id)"], isLearner: true))
             let change = ConfigurationChange(type: type, nodeID: id, context: context)
-            _ = try member.core.raft.proposeConfigurationChange(change, followedBy: nil)
+            _ = try member.consensus.raft.proposeConfigurationChange(change, followedBy: nil)
             try member.settle()
         }
         let members = member.core.confState
@@ -77,7 +78,7 @@ import Testing
             ConfigurationChange(type: .addNode, nodeID: $0, context: MemberJSON.promotion(of: $0))
         }
         for change in changes {
-            _ = try member.core.raft.proposeConfigurationChange(change, followedBy: nil)
+            _ = try member.consensus.raft.proposeConfigurationChange(change, followedBy: nil)
             try member.settle()
         }
         let state = member.core.confState

@@ -5,6 +5,7 @@ import EtcdRaftMessages
 import TestSupport
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Cores of three members, connected in one thread.
@@ -21,9 +22,9 @@ import Testing
         for member in trio.members { #expect(member.store.currentRevision == 21) }
 
         // What a follower is asked goes to the leader and is answered by the follower.
-        let follower = try #require(trio.members.first { !$0.core.isLeader })
+        let follower = try #require(trio.members.first { !$0.consensus.isLeader })
         let id = follower.put("b", "1")
-        follower.core.read(1)
+        follower.consensus.read(1)
         try trio.settle()
         #expect(follower.takeReply(id) != nil)
         #expect(follower.readyReads == [1])
@@ -48,7 +49,7 @@ import Testing
         try trio.settle()
         let expected = try last.store.view().hashByRevision(0)
         for member in trio.members {
-            #expect(member.core.leader == last.core.settings.memberID)
+            #expect(member.consensus.leader == last.core.settings.memberID)
             #expect(try member.store.view().hashByRevision(0) == expected)
             #expect(try member.contents()["lost"] == nil)
             #expect(try member.contents()["c"] == "1")
@@ -96,26 +97,26 @@ import Testing
         var trio = try Trio(seed: 11)
         let first = try trio.elect()
         trio.cut = [first.core.settings.memberID]
-        first.core.read(1)
-        let follower = try #require(trio.members.first { !$0.core.isLeader })
-        follower.core.read(2)
+        first.consensus.read(1)
+        let follower = try #require(trio.members.first { !$0.consensus.isLeader })
+        follower.consensus.read(2)
         follower.turn()
         let second = try trio.elect()
         #expect(follower.readyReads == [2] && follower.failedReads.isEmpty)
-        #expect(follower.core.failedReadRounds == 1)
+        #expect(follower.consensus.failedReadRounds == 1)
         // The leader that was cut off finds out by itself, by its quorum check.
-        for _ in 0..<25 where first.core.isLeader {
+        for _ in 0..<25 where first.consensus.isLeader {
             first.tick()
             try first.settle()
         }
-        #expect(first.core.leader == 0)
+        #expect(first.consensus.leader == 0)
         // What is asked while there is no leader waits for one.
-        first.core.read(3)
+        first.consensus.read(3)
         try first.settle()
         trio.cut = []
         for _ in 0..<50 where first.readyReads.isEmpty { try trio.tick() }
         #expect(first.readyReads == [1, 3])
-        #expect(first.core.leader == second.core.leader)
+        #expect(first.consensus.leader == second.consensus.leader)
     }
 
     /// Members that know that the leader's process has ended do not wait out the election timeout; a member that still
@@ -125,14 +126,14 @@ import Testing
         let first = try trio.elect()
         let lost = first.core.settings.memberID
         let others = trio.members.filter { $0 !== first }
-        others[0].core.leaderIsGone(lost)
+        others[0].consensus.leaderIsGone(lost)
         for _ in 0..<10 { try trio.tick() }
-        #expect(trio.members.allSatisfy { $0.core.leader == lost }, "one member alone unseats nobody")
+        #expect(trio.members.allSatisfy { $0.consensus.leader == lost }, "one member alone unseats nobody")
 
         trio.cut = [lost]
         var ticks = 0
-        for member in others { member.core.leaderIsGone(lost) }
-        while !others.contains(where: \.core.isLeader), ticks < 100 {
+        for member in others { member.consensus.leaderIsGone(lost) }
+        while !others.contains(where: \.consensus.isLeader), ticks < 100 {
             try trio.tick()
             ticks += 1
         }
@@ -143,31 +144,31 @@ import Testing
     @Test func aFormerLeaderIsNotProtectedFromItsOwnCandidacy() throws {
         var trio = try Trio(seed: 21)
         let first = try trio.elect()
-        let (term, follower) = (first.core.term, try #require(trio.follower))
+        let (term, follower) = (first.consensus.term, try #require(trio.follower))
         trio.cut = Set(trio.members.filter { $0 !== first && $0 !== follower }.map(\.core.settings.memberID))
-        first.core.raft.resign()
-        first.core.campaign()
+        first.consensus.raft.resign()
+        first.consensus.campaign()
         try trio.settle()
-        #expect(first.core.isLeader && first.core.term == term + 1)
+        #expect(first.consensus.isLeader && first.consensus.term == term + 1)
     }
 
     @Test func aLeaderThatStopsBesideADeadMemberHelpsItsSuccessorCommit() throws {
         var trio = try Trio(seed: 21)
         let (first, next) = (try trio.elect(), try #require(trio.follower))
         trio.cut = Set(trio.members.filter { $0 !== first && $0 !== next }.map(\.core.settings.memberID))
-        first.core.unfit.insert(first.core.settings.memberID)
-        try first.core.moveLeader(to: next.core.settings.memberID, token: 1, now: first.now)
+        first.consensus.isLeaving = true
+        try first.consensus.moveLeader(to: next.core.settings.memberID, token: 1, now: first.now)
         for _ in 0..<20 where first.handovers.isEmpty {
             for (from, to) in [(next, first), (first, next)] {
                 try from.settle()
                 guard first.handovers.isEmpty else { break }
                 for message in exchange(&from.messages, with: []) where message.to == to.core.settings.memberID {
-                    to.core.step(message)
+                    to.step(message)
                 }
             }
         }
         try next.settle()
-        #expect(first.handovers.count == 1 && next.core.isLeader && next.core.hasAppliedInTerm)
+        #expect(first.handovers.count == 1 && next.consensus.isLeader && next.core.hasAppliedInTerm)
     }
 
     /// Distant members learn of it late. Were that time taken from their random delays, they would campaign together.
@@ -177,11 +178,11 @@ import Testing
             let trio = try Trio(seed: seed)
             let lost = try trio.elect().core.settings.memberID
             let follower = try #require(trio.follower)
-            for _ in 0..<noticedAfter { follower.core.tick() }
-            follower.core.leaderIsGone(lost)
+            for _ in 0..<noticedAfter { follower.consensus.tick() }
+            follower.consensus.leaderIsGone(lost)
             var ticks = 0
-            while follower.core.raft.basicStatus.softState.role == .follower {
-                follower.core.tick()
+            while follower.consensus.raft.basicStatus.softState.role == .follower {
+                follower.consensus.tick()
                 ticks += 1
             }
             return ticks
@@ -195,20 +196,20 @@ import Testing
         let first = try trio.elect().core.settings.memberID
         let follower = try #require(trio.follower)
         let now = follower.now
-        follower.core.heard(from: first, now: now)
-        #expect(!follower.core.processEnded(of: first, now: now + SimulatedMember.heartbeat))
-        #expect(follower.core.leader == first)
-        #expect(!follower.core.processEnded(of: follower.core.settings.memberID, now: now + 5_000))
-        #expect(follower.core.processEnded(of: first, now: now + SimulatedMember.heartbeat + 1))
-        #expect(follower.core.leader == 0)
+        follower.consensus.heard(from: first, now: now)
+        #expect(!follower.consensus.processEnded(of: first, now: now + SimulatedMember.heartbeat))
+        #expect(follower.consensus.leader == first)
+        #expect(!follower.consensus.processEnded(of: follower.core.settings.memberID, now: now + 5_000))
+        #expect(follower.consensus.processEnded(of: first, now: now + SimulatedMember.heartbeat + 1))
+        #expect(follower.consensus.leader == 0)
     }
 
     @Test func aTimeoutTellsWhetherTheLeaderOrTheConnectionWasLost() throws {
         let trio = try Trio(seed: 5)
         let leader = try trio.elect()
-        let follower = try #require(trio.members.first { !$0.core.isLeader })
+        let follower = try #require(trio.members.first { !$0.consensus.isLeader })
         let others = trio.members.map(\.core.settings.memberID).filter { $0 != leader.core.settings.memberID }
-        let elected = try #require(leader.core.electedAt)
+        let elected = try #require(leader.consensus.electedAt)
         let election = leader.core.settings.electionMilliseconds
         let cases: [(start: Int64, connected: Set<UInt64>, at: SimulatedMember, EtcdError)] = [
             (elected - 1, [], leader, .timeoutDueToLeaderFailure),
@@ -219,12 +220,12 @@ import Testing
             (elected, Set(others), follower, .timeoutDueToConnectionLost),
         ]
         for (start, connected, member, expected) in cases {
-            member.core.peerActiveSince = { connected.contains($0) ? .min : nil }
-            #expect(member.core.timeoutError(ofRequestFrom: start) == expected)
+            member.peerActiveSince = { connected.contains($0) ? .min : nil }
+            #expect(member.consensus.timeoutError(ofRequestFrom: start) == expected)
         }
-        leader.core.peerActiveSince = { _ in elected + 5 }
-        #expect(leader.core.timeoutError(ofRequestFrom: elected + 5) == .timeoutDueToConnectionLost)
-        #expect(leader.core.timeoutError(ofRequestFrom: elected + 6) == .timeout)
+        leader.peerActiveSince = { _ in elected + 5 }
+        #expect(leader.consensus.timeoutError(ofRequestFrom: elected + 5) == .timeoutDueToConnectionLost)
+        #expect(leader.consensus.timeoutError(ofRequestFrom: elected + 6) == .timeout)
     }
 
     /// Only the leader knows who lags; every member knows who is away.
@@ -236,14 +237,14 @@ import Testing
     func theLogStaysCachedForWhoMayNeedIt(third: (lags: Bool, isAway: Bool, leader: Bool, follower: Bool)) throws {
         var trio = try Trio(seed: 1)
         let leader = try trio.elect()
-        let followers = trio.members.filter { !$0.core.isLeader }
+        let followers = trio.members.filter { !$0.consensus.isLeader }
         let id = followers[1].core.settings.memberID
         if third.lags { trio.cut = [id] }
         leader.put("k", "1")
         try trio.settle()
         for (member, isNeeded) in [(leader, third.leader), (followers[0], third.follower)] {
-            member.core.peerActiveSince = { third.isAway && $0 == id ? nil : .min }
-            #expect(member.core.planRecord(of: member.core.presentSnapshot()).isLogNeeded == isNeeded)
+            member.peerActiveSince = { third.isAway && $0 == id ? nil : .min }
+            #expect(member.consensus.isLogNeeded(before: member.core.appliedIndex) == isNeeded)
         }
     }
 }

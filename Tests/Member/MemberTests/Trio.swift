@@ -3,6 +3,7 @@ import EtcdBudget
 import EtcdRaftMessages
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// Three members whose messages are carried by hand, in one thread.
@@ -37,11 +38,11 @@ struct Trio {
     }
 
     var leader: SimulatedMember? {
-        members.first { $0.core.isLeader && !cut.contains($0.core.settings.memberID) }
+        members.first { $0.consensus.isLeader && !cut.contains($0.core.settings.memberID) }
     }
 
     /// A member that does not lead.
-    var follower: SimulatedMember? { members.first { !$0.core.isLeader } }
+    var follower: SimulatedMember? { members.first { !$0.consensus.isLeader } }
 
     /// Lets all go on until no message is under way.
     func settle() throws {
@@ -56,12 +57,28 @@ struct Trio {
                 for message in messages
                 where !cut.contains(message.to) && !cutLinks.contains([message.from, message.to]) {
                     let receiver = members.first { $0.core.settings.memberID == message.to }
-                    receiver?.core.step(message)
+                    receiver?.step(message)
                     delivered = true
                 }
+                if carryNotices(of: member) { delivered = true }
                 if carriesSnapshots, try carrySnapshots(of: member) { delivered = true }
             }
         }
+    }
+
+    /// Tells the leader if `member` has said that it is unfit to lead.
+    private func carryNotices(of member: SimulatedMember) -> Bool {
+        var hasCarried = false
+        member.raftErrands.removeAll { errand in
+            guard case .ask(let leader, .unfit(let notice), _) = errand.work else { return false }
+            if !cut.contains(leader.id) {
+                members.first { $0.core.settings.memberID == leader.id }?.take(.request(.noteUnfit(notice)))
+            }
+            member.take(.errandDone(ticket: errand.ticket, .failed))
+            hasCarried = true
+            return true
+        }
+        return hasCarried
     }
 
     /// Takes the snapshots that `member` sends to their receivers, and reports their fate.

@@ -5,6 +5,7 @@ import EtcdRaftMessages
 import EtcdWireFormat
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// What a member does at an entry that it cannot apply: others may have, so it ends before it answers anybody.
@@ -41,7 +42,7 @@ import Testing
         let member = try SimulatedMember()
         try member.elect()
         let before = member.put("before", "1")
-        member.core.propose([(7, try #require(Self.unappliable[what]))], now: member.now)
+        member.consensus.propose([(7, try #require(Self.unappliable[what]))], now: member.now)
         let after = member.put("after", "1")
         try member.settle()
         let refusal = try #require(member.refusal)
@@ -102,8 +103,8 @@ import Testing
         let member = try SimulatedMember()
         try member.elect()
         let index = member.core.appliedIndex + 1
-        member.core.applier.backend.setConsistentIndex(index, term: member.core.term)
-        member.core.propose([(7, [0xff, 0xff])], now: member.now)
+        member.core.applier.backend.setConsistentIndex(index, term: member.consensus.term)
+        member.consensus.propose([(7, [0xff, 0xff])], now: member.now)
         let after = member.put("after", "1")
         try member.settle()
         #expect(member.refusal == nil)

@@ -1,6 +1,7 @@
 import EtcdRaftMessages
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 @Suite struct WALArchiveTests {

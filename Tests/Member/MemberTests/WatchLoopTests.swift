@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdWatch
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// What the loop for watchers orders, turn by turn. Which events a watcher gets is the subject of `WatchTranscriptTests`, and whose

@@ -3,6 +3,7 @@ import EtcdMembership
 import EtcdRepair
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// A leader whose checksums are younger than its keys, a follower, and a member that needs a snapshot.
@@ -16,7 +17,7 @@ import Testing
 
     init() throws {
         scene = try SnapshotTests.Scene()
-        leader.core.decideClusterVersion([.server, .server, .server], now: leader.now)
+        leader.decideClusterVersion([.server, .server, .server], now: leader.now)
         try scene.trio.settle()
         leader.core.history.note(.copy)
         leader.loop.pace.comparisonPause = Integrity.usualPause

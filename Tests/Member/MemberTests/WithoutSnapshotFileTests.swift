@@ -6,6 +6,7 @@ import EtcdRaftMessages
 import TestSupport
 import Testing
 
+@testable import EtcdConsensus
 @testable import EtcdMemberCore
 
 /// etcd 3.8 writes no snapshot files, and its snapshots have no version-2 store.
@@ -15,7 +16,7 @@ import Testing
     private func killed(version: ClusterVersion = .server) throws -> (DirectoryImage, Cluster, [String: String]) {
         var trio = try Trio(seed: 1, arguments: ["--strict-reconfig-check=false"])
         let member = try trio.elect()
-        member.core.decideClusterVersion([version, version, version], now: member.now)
+        member.decideClusterVersion([version, version, version], now: member.now)
         member.putV2("/1/old", "1")
         for round in 0..<4 {
             for number in 0..<8 {
@@ -51,7 +52,7 @@ import Testing
         for path in image.paths(".snap").dropFirst(keepsOldFile ? 1 : 0) { image.files[path] = nil }
         func check(_ member: SimulatedMember) throws {
             try member.elect()
-            #expect(member.core.isLeader && member.core.applier.cluster == cluster)
+            #expect(member.consensus.isLeader && member.core.applier.cluster == cluster)
             #expect(member.core.confState.learners.count == 1)
             #expect(try member.contents() == contents)
             // Otherwise it could repair nobody who has stopped within the entries that its start has passed over.
@@ -72,7 +73,7 @@ import Testing
         try member.elect()
         for version in [ClusterVersion(3, 8), .server] {
             let id = member.core.nextRequestID()
-            member.core.propose([(id, ClusterRequest.version(version).entry(id: id, as: .own))], now: member.now)
+            member.consensus.propose([(id, ClusterRequest.version(version).entry(id: id, as: .own))], now: member.now)
         }
         try member.settle()
         try member.commitNow(withSnapshot: true)
@@ -80,7 +81,7 @@ import Testing
         image.remove(".snap")
         let next = try image.start()
         try next.elect()
-        #expect(next.refusal == nil && next.core.isLeader && next.core.applier.cluster.version == .server)
+        #expect(next.refusal == nil && next.consensus.isLeader && next.core.applier.cluster.version == .server)
     }
 
     @Test func aFileThatMayHaveHeldMoreIsMissed() throws {
@@ -108,8 +109,8 @@ import Testing
     /// A cluster whose leader has a snapshot for the member `late` in its hands, which lacks the version-2 store.
     private func scene() throws -> (SnapshotTests.Scene, Message, BackendSnapshot) {
         var scene = try SnapshotTests.Scene()
-        scene.leader.core.decideClusterVersion([.server, .server, .server], now: scene.leader.now)
-        _ = scene.leader.core.updateMember(scene.lateID, peerURLs: ["http://127.0.0.1:7"], now: scene.leader.now)
+        scene.leader.decideClusterVersion([.server, .server, .server], now: scene.leader.now)
+        _ = scene.leader.consensus.updateMember(scene.lateID, peerURLs: ["http://127.0.0.1:7"], now: scene.leader.now)
         try scene.trio.settle()
         scene.trio.carriesSnapshots = false
         try scene.heal()
@@ -140,7 +141,7 @@ import Testing
                 #expect(late.restorations == 1 && late.core.applier.cluster == scene.leader.core.applier.cluster)
                 scene.leader.core.reportSnapshot(to: scene.lateID, succeeded: true)
                 // The database moves on from the snapshot, with other members.
-                _ = try scene.leader.core.addMember(
+                _ = try scene.leader.consensus.addMember(
                     peerURLs: ["http://127.0.0.1:8"], isLearner: true, unixSeconds: 1, now: scene.leader.now)
                 try scene.heal()
                 try late.commitNow()

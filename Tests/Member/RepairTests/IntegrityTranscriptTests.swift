@@ -1,5 +1,6 @@
 import EtcdConfiguration
 import EtcdDataDirectory
+import EtcdLineage
 import EtcdMVCC
 import Testing
 

@@ -1,4 +1,6 @@
+import EtcdConsensus
 import EtcdDataDirectory
+import EtcdLineage
 import EtcdRaftMessages
 import EtcdRepair
 import Testing
@@ -69,35 +71,35 @@ extension Lineage {
         var message = Message(type: .snapshot)
         message.snapshot = Snapshot()
         message.snapshot?.metadata.index = 20
-        _ = intake.passes(message)
+        intake.arrived(message)
         #expect(intake.begin(applied: 3, committed: 5) == message)
-        _ = intake.finish()
-        _ = intake.passes(message)
+        intake.finish()
+        intake.arrived(message)
         #expect(intake.begin(applied: 5, committed: 20) == nil)
         #expect(intake.begin(applied: 20, committed: 25) == message)
-        _ = intake.finish()
-        _ = intake.passes(message)
+        intake.finish()
+        intake.arrived(message)
         #expect(intake.begin(applied: 5, committed: 5) == message, "Raft has ignored the one before")
     }
 
     @Test func aSnapshotsDatabaseStaysOnlyWhileItIsNeeded() {
         var intake = SnapshotIntake()
-        func arrives(_ index: UInt64) {
+        func arrives(_ index: UInt64, isDropped: Bool = false) {
             var message = Message(type: .snapshot)
             message.snapshot = Snapshot()
             message.snapshot?.metadata.index = index
-            _ = intake.passes(message)
+            if isDropped { intake.dropped(message) } else { intake.arrived(message) }
         }
         arrives(20)
         _ = intake.begin(applied: 5, committed: 5)
-        arrives(20)
-        arrives(21)
+        arrives(20, isDropped: true)
+        arrives(21, isDropped: true)
         #expect(intake.takeUnneeded(applied: 5, committed: 5) == [21], "it came during a comparison")
-        _ = intake.finish()
+        intake.finish()
         #expect(intake.takeUnneeded(applied: 5, committed: 5) == [20], "Raft has ignored it")
         arrives(22)
         _ = intake.begin(applied: 5, committed: 5)
-        _ = intake.finish()
+        intake.finish()
         arrives(30)
         #expect(intake.takeUnneeded(applied: 5, committed: 22) == [], "one is being installed, and one waits")
         #expect(intake.takeUnneeded(applied: 22, committed: 22) == [22])
@@ -200,26 +202,26 @@ extension Lineage {
         (Lineage(".abc", origin: 7), false), (Lineage(".xbc"), false), (Lineage(".a .x"), false),
     ])
     func aLeaderOfAnotherHistoryIsNotHeardInItsTerm(leader: Lineage?, isHeard: Bool) {
-        var history = OwnHistory(HistoryRecord(Lineage(".abc")), records: 0, at: 4)
+        var screen = LineageGuard()
         let messages = [
             Message(type: .append, to: 2, term: 5, context: leader?.encoded ?? []),
             Message(type: .append, to: 2, term: 5),
             Message(type: .heartbeat, to: 2, term: 5), Message(type: .heartbeat, to: 2, term: 6),
         ]
-        let heard = messages.map { history.follows($0) }
+        let heard = messages.map { screen.admits($0, to: Lineage(".abc")) }
         #expect(heard == [isHeard, isHeard, isHeard, true])
     }
 
     @Test(arguments: [(1, false), (2, true)] as [(UInt64, Bool)])
     func aLeaderHasCommittedWhatItsFollowerHasInItsTerm(commit: UInt64, isHeard: Bool) {
-        var history = OwnHistory(HistoryRecord(Lineage(".abc")), records: 0, at: 4)
+        var screen = LineageGuard()
         var probe = Message(type: .append, to: 2, term: 2, context: Lineage(".").encoded)
         probe.commit = commit
-        let follows = history.follows(probe)
+        let follows = screen.admits(probe, to: Lineage(".abc"))
         var snapshot = Message(type: .snapshot, to: 2, term: 2)
         snapshot.snapshot = Snapshot(
             data: [], metadata: SnapshotMetadata(confState: ConfState(voters: [1]), index: commit, term: 2))
-        let takesSnapshot = history.follows(snapshot)
+        let takesSnapshot = screen.admits(snapshot, to: Lineage(".abc"))
         #expect(follows == isHeard && takesSnapshot == isHeard)
     }
 

@@ -1,5 +1,6 @@
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdLineage
 import EtcdRaft
 import Foundation
 import Testing

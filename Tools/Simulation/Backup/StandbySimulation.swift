@@ -1,6 +1,7 @@
 import EtcdBackup
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdLineage
 import EtcdObjectStore
 
 /// A standby whose store is emptied, goes back and falls silent, while clusters are copied, restarted and begun anew at its URL.

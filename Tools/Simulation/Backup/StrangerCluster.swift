@@ -6,6 +6,7 @@ import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdLease
+import EtcdLineage
 import EtcdRaftMessages
 import EtcdWireFormat
 

@@ -66,7 +66,7 @@ final class Crowd: SimulatedClient {
             let id = process.propose(.put, request, connection: connection, reply: reply)
             guard givesUp else { return }
             process.later(Int64(caller) * 1_000) {
-                process.send(.loop(.proposals(.init(origin: 0, proposals: [], arrival: 0, cancelled: [id]))))
+                process.tellRaft(.proposals(.init(origin: 0, proposals: [], arrival: 0, cancelled: [id])))
             }
         } completion: { [self] reply in
             if case .success(let bytes) = reply, let revision = Answer(bytes)?.revision {

@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 
 /// What a cluster has to live with for a whole run. Times are in microseconds.

@@ -20,7 +20,7 @@ struct ProgressBounds {
     init(_ conditions: LastingConditions) {
         self.conditions = conditions
         window = (conditions.thresholds.member.stages ?? DrawnThresholds.usualStages).unapplied
-        failoverGrace = conditions.thresholds.pace.failoverGrace * 1_000
+        failoverGrace = conditions.thresholds.raftPace.failoverGrace * 1_000
     }
 
     private var sync: Int64 { conditions.synchronization }

@@ -43,7 +43,7 @@ final class ProgressObserver {
     init(world: World, _ conditions: LastingConditions, leader: MemberProcess) {
         self.world = world
         self.leader = leader
-        term = leader.core.term
+        term = leader.consensus.term
         (bounds, hasPreVote) = (ProgressBounds(conditions), conditions.hasPreVote)
     }
 
@@ -125,7 +125,7 @@ final class ProgressObserver {
             case .renewal: bounds.renewal(backlog)
             default: bounds.write(backlog)
             }
-        let place = { "on m\(process.machine.number) (\(process.core.isLeader ? "leader" : "follower"))" }
+        let place = { "on m\(process.machine.number) (\(process.consensus.isLeader ? "leader" : "follower"))" }
         let metFailover = stall != nil && start.time <= stall?.replaced?.time ?? .max
         guard case .failure(let error) = reply else {
             world.recorder.note(.completed, process.machine.number)
@@ -185,7 +185,7 @@ final class ProgressObserver {
         }
         if leader.machine !== stall?.machine {
             world.recorder.check(
-                leader.core.isLeader && leader.core.term == term,
+                leader.consensus.isLeader && leader.consensus.term == term,
                 "m\(leader.machine.number) has lost the leadership of term \(term) without a cause")
         }
         guard let stall, stall.replaced == nil else { return }
@@ -193,11 +193,13 @@ final class ProgressObserver {
             .replacement, took: now - stall.since.time, of: bounds.replacement(backlog(since: stall.since)),
             "with a stalled disk")
         let others = world.members.filter(serves).compactMap(\.process)
-        guard let next = others.first(where: \.core.isLeader) else { return }
+        guard let next = others.first(where: \.consensus.isLeader) else { return }
         // Without pre-vote, a member that campaigned meanwhile deposes it.
-        if hasPreVote { (leader, term) = (next, next.core.term) }
-        guard others.allSatisfy({ $0.core.term == next.core.term && $0.core.hasAppliedInTerm }) else { return }
-        (leader, term) = (next, next.core.term)
+        if hasPreVote { (leader, term) = (next, next.consensus.term) }
+        guard others.allSatisfy({ $0.consensus.term == next.consensus.term && $0.consensus.hasAppliedInTerm }) else {
+            return
+        }
+        (leader, term) = (next, next.consensus.term)
         endHoldUp()
         self.stall?.replaced = mark
         if stall.machine.diskSpeed.isStopped { strandRead() }

@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdBackend
 import EtcdBolt
 import EtcdConfiguration
+import EtcdConsensus
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdMemberCore
@@ -25,9 +26,11 @@ final class SweepMember {
     private struct Process {
         let opened: OpenedMember
         let loop: MemberLoop
+        let raft: ConsensusLoop
         let work: BackendWork
         let removal: GradualRemoval
         var events: [MemberLoop.Event] = []
+        var raftEvents: [ConsensusLoop.Event] = []
         var requestIDs: RequestIDs
     }
 
@@ -86,6 +89,7 @@ final class SweepMember {
             (pace.purge, pace.compactionStep, pace.defragmentationPiece) = (300, 20, (bytes: 20_000, records: 40))
             process = Process(
                 opened: opened, loop: MemberLoop(opened.core, configuration, now: now, pace: pace),
+                raft: ConsensusLoop(opened.consensus, advancesFirstElection: true, now: now),
                 work: BackendWork(
                     disk: removal, walDirectory: opened.paths.wal, snapshots: opened.snapshots,
                     kept: BackendWork.Kept(configuration)),
@@ -102,7 +106,7 @@ final class SweepMember {
         if how == .orderly, let process {
             do {
                 for case .committed(let job, _) in process.events { process.loop.take(.committed(job, nil)) }
-                if let message = process.loop.lastAppend() { try write([.append(message)], process.opened) }
+                if let message = process.raft.lastAppend() { try write([.append(message)], process.opened) }
                 try process.opened.log.close()
                 try process.loop.leaveForNextStart()
                 // Last, since any later commit takes the list away again.
@@ -118,6 +122,7 @@ final class SweepMember {
     private func end(_ reason: String?) {
         refusal = reason
         _ = process?.loop.finish()
+        _ = process?.raft.finish()
         (process, retired) = (nil, [])
         disk.endProcess()
     }
@@ -126,13 +131,15 @@ final class SweepMember {
 
     func take(_ event: MemberLoop.Event) { process?.events.append(event) }
 
+    func take(_ event: ConsensusLoop.Event) { process?.raftEvents.append(event) }
+
     func propose(_ write: SweepWrite) {
         reply = nil
         guard let id = process?.requestIDs.next() else { return }
         let (kind, bytes) = write.request
         let entry = bytes.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id, caller: nil) }
-        let proposal = MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: 0, ticket: 1)
-        take(.proposals(MemberLoop.Proposals(origin: 0, proposals: [proposal], arrival: 0)))
+        let proposal = ConsensusLoop.Proposal(id: id, kind: kind, entry: entry, cost: 0, ticket: 1)
+        take(.proposals(ConsensusLoop.Proposals(origin: 0, proposals: [proposal], arrival: 0)))
     }
 
     /// Receives a leader's snapshot as the transport does, and says whether it was taken.
@@ -160,20 +167,34 @@ final class SweepMember {
     // MARK: Turns
 
     /// When the next turn is due.
-    var deadline: Int64 { process.map { $0.events.isEmpty ? $0.loop.deadline : 0 } ?? .max }
+    var deadline: Int64 {
+        guard let process else { return .max }
+        return process.events.isEmpty && process.raftEvents.isEmpty
+            ? min(process.loop.deadline, process.raft.deadline) : 0
+    }
 
-    /// Takes a turn, and returns what is for other members.
-    func turn(at now: Int64) -> MemberLoop.Dispatch? {
+    /// Gives Raft's loop a turn, and the state machine's if it has something to do. Returns what is for other members.
+    func turn(at now: Int64) -> (messages: [Message], snapshots: [(Message, BackendSnapshot)])? {
         guard let process else { return nil }
-        let loop = process.loop
         self.process?.events = []
-        loop.wake(at: now)
-        for event in process.events { loop.take(event) }
-        let dispatch = loop.advance()
+        self.process?.raftEvents = []
+        process.raft.wake(at: now)
+        for event in process.raftEvents { process.raft.take(event) }
+        let orders = process.raft.turn()
+        for answer in orders.answers.byOrigin.joined() { reply = answer.reply }
+        for body in orders.replies { body() }
+        var snapshots: [(Message, BackendSnapshot)] = []
+        let (loop, events) = (process.loop, process.events + [orders.report].compactMap { $0.map { .raft($0) } })
         do {
+            try write(orders.appends.map { .append($0) } + orders.records.map { .record($0) }, process.opened)
+            guard !events.isEmpty || loop.deadline <= now else { return (orders.messages, []) }
+            loop.wake(at: now)
+            for event in events { loop.take(event) }
+            let dispatch = loop.advance()
+            snapshots = dispatch.snapshots
             if let end = dispatch.end { throw end.error }
-            try write(dispatch.appends.map { .append($0) } + dispatch.recorded.map { .record($0) }, process.opened)
             try carryOut(loop.settle(), process)
+            take(.applied(loop.takeReport()))
             if let commit = loop.nextCommit() { try carryOut(.commit(commit.job, commit.plan), process.work) }
             if loop.compactIfDue() { loop.compactionStepped(until: now) }
             try defragment(process)
@@ -181,7 +202,7 @@ final class SweepMember {
         } catch {
             end("\(error)")
         }
-        return dispatch
+        return (orders.messages, snapshots)
     }
 
     private func write(_ orders: [LogBatch.Order], _ opened: OpenedMember) throws {
@@ -198,7 +219,6 @@ final class SweepMember {
 
     private func carryOut(_ orders: MemberLoop.Orders, _ process: Process) throws {
         for case .givesUp in orders.notes { damageNotes += 1 }
-        for answer in orders.answers.byOrigin.joined() { reply = answer.reply }
         for body in orders.callbacks { body() }
         for order in orders.backendWork { try carryOut(order, process.work) }
         if let file = orders.retired { retired.append(file) }

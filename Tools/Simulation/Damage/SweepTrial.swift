@@ -1,5 +1,6 @@
 import EtcdBackend
 import EtcdBolt
+import EtcdConsensus
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdMemberCore
@@ -169,9 +170,8 @@ final class SweepTrial {
     /// A learner that the cluster knows of, and that has not started yet.
     func addMember() throws -> SweepMember {
         var members: [Member]?
-        member.loop?.change({ core, now throws(MembershipChangeError) in
-            try core.addMember(peerURLs: [SweepMember.url(Self.newcomer)], isLearner: true, unixSeconds: now, now: now)
-        }) { members = (try? $0.get()) ?? [] }
+        let change = MemberChange.add(peerURLs: [SweepMember.url(Self.newcomer)], isLearner: true, unixSeconds: 0)
+        member.take(.request(.changeMembers(change, MemberProcess.reply { members = (try? $0.get().value) ?? [] })))
         let core = try wait(for: "a new member") { members != nil }
         guard let members, let own = members.first(where: \.isLearner) else {
             throw SweepViolation(description: "no member can be added")

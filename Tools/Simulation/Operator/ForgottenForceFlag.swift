@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 
 /// The operator forces a new cluster, leaves `--force-new-cluster` in the machine's settings for good, and lets the cluster grow. The
@@ -20,7 +21,7 @@ struct ForgottenForceFlag {
     private func growWhenLeading() {
         world.simulator.after(Self.pause) {
             guard !world.isHealed else { return }
-            guard let process = machine.process, process.isReady, process.core.isLeader else {
+            guard let process = machine.process, process.isReady, process.consensus.isLeader else {
                 return growWhenLeading()
             }
             let change = MemberChange.add(

@@ -154,7 +154,7 @@ final class Ledger {
     private func checkLineages(of serving: [MemberProcess]) {
         let earlier = exchange(&otherLineageSince, with: [:])
         for follower in serving {
-            for leader in serving where leader.opened.memberID == follower.core.leader && leader.machine.isAtHome {
+            for leader in serving where leader.opened.memberID == follower.consensus.leader && leader.machine.isAtHome {
                 let (own, theirs) = (follower.core.history.record.lineage, leader.core.history.record.lineage)
                 // A leader fills its gaps by asking, and cannot ask a follower that runs at another's address.
                 guard follower.machine.isAtHome || !theirs.hasGaps else { continue }

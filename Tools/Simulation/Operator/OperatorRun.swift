@@ -72,7 +72,7 @@ private final class LedgerWriter: SimulatedClient {
             guard error == nil, !reader.loop.refusesClients, let term,
                 let own = reader.core.history.record.lineage.terms.last,
                 own.fingerprint == term.fingerprint, own.last >= term.last, writer.isAlive,
-                reader.core.leader == writer.core.leader
+                reader.consensus.leader == writer.consensus.leader
             else { return }
             let found = try? reader.core.applier.store.view().range(key: Array(key.utf8), end: nil, countOnly: true) {
                 _ in

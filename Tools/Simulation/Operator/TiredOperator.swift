@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdLineage
 import EtcdMVCC
 import EtcdMembership
 import EtcdWireFormat

@@ -1,5 +1,6 @@
 import EtcdDataDirectory
 import EtcdGoText
+import EtcdLineage
 import EtcdWireFormat
 
 /// A point in a cluster's history: the state after one entry of its log.

@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdLineage
 
 /// Reads the entries of a line in order, from whichever files have them, while a member may merge those.
 package struct LogWalk {

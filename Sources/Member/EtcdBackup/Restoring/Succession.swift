@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdLineage
 
 /// Which line a standby follows next. It gives up its database for that, so by itself it moves only along its own history.
 struct Succession {

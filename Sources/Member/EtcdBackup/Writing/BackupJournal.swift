@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdLineage
 import EtcdMembership
 import EtcdRaftMessages
 import EtcdWireFormat

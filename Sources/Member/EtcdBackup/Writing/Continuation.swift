@@ -1,6 +1,7 @@
 import Crypto
 import EtcdDataDirectory
 import EtcdInvariants
+import EtcdLineage
 import EtcdWireFormat
 
 /// Compares the end of a line with a member's journal, and cuts the file that follows it.

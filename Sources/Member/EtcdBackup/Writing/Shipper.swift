@@ -1,6 +1,7 @@
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdInvariants
+import EtcdLineage
 
 /// Decides when a member writes entries to the backup, and to which line. Every member runs one.
 ///

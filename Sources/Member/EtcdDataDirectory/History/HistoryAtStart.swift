@@ -5,6 +5,7 @@ import EtcdBolt
 import EtcdChecksum
 import EtcdDisk
 import EtcdLease
+import EtcdLineage
 import EtcdMVCC
 import EtcdRaftMessages
 

@@ -1,10 +1,13 @@
 import EtcdBolt
 import EtcdDisk
+import EtcdLineage
 import EtcdMVCC
 import EtcdRaftMessages
 import EtcdWriteAheadLog
 
 /// The file `member/history`: a ``HistoryRecord`` as of the last snapshot or later. The WAL has the rest.
+///
+/// This folder contains what a member knows about its store outside `db`, so that it outlasts the loss of that file.
 package struct HistoryFile: Sendable {
     private let disk: any Disk
     private let member: String

@@ -1,4 +1,5 @@
 import EtcdChecksum
+import EtcdLineage
 import EtcdMembership
 import EtcdRaft
 import EtcdWireFormat

@@ -3,6 +3,7 @@ import EtcdBackend
 import EtcdBolt
 import EtcdConfiguration
 import EtcdDisk
+import EtcdLineage
 import EtcdWriteAheadLog
 
 /// The file `member/repair`: why a member does not use its database, and which file of which cluster that is about.

@@ -3,8 +3,9 @@ import EtcdApplier
 import EtcdAutopilot
 import EtcdBackend
 import EtcdConfiguration
+import EtcdConsensus
 import EtcdDataDirectory
-import EtcdRaft
+import EtcdLineage
 import EtcdWireFormat
 
 /// Gives ``MemberAutopilot`` its facts, and turns its actions into the loop's.
@@ -23,27 +24,32 @@ struct AutopilotDuties {
 
     /// About what a change takes in the file besides its key and value.
     private static let recordOverhead = 64
+    /// The committed entries that a member may have left to apply before etcd calls it overloaded.
+    private static let maximumLag: UInt64 = 5_000
 
     let isEnabled: Bool
     private let file: AutopilotFile
     private var pilot: MemberAutopilot
     private var commits: CommitProgress
 
-    init(_ core: MemberCore, _ configuration: MemberConfiguration, pace: AutopilotPace, now: Int64) {
+    init(
+        _ applier: Applier, _ files: StateMachineFiles, _ configuration: MemberConfiguration, memberID: UInt64,
+        lastTicket: UInt64, pace: AutopilotPace, now: Int64
+    ) {
         isEnabled = configuration.autopilot.isEnabled
-        file = AutopilotFile(beside: core.stateMachine.snapshots.path, on: core.stateMachine.disk)
-        commits = CommitProgress(core.applier.store)
+        file = AutopilotFile(beside: files.snapshots.path, on: files.disk)
+        commits = CommitProgress(applier.store)
         pilot = MemberAutopilot(
-            memberID: core.settings.memberID, configuration.autopilot, quota: configuration.quotaBackendBytes,
-            pace: pace, lastTicket: core.requestIDs.current)
+            memberID: memberID, configuration.autopilot, quota: configuration.quotaBackendBytes, pace: pace,
+            lastTicket: lastTicket)
         if isEnabled, let record = file.read() { pilot.restore(record, now: now) }
     }
 
     var nextLook: Int64 { pilot.nextLook }
 
     /// If this fails, the record that was saved a little earlier stays.
-    func saveAtShutdown(_ core: MemberCore, now: Int64) {
-        if let record = pilot.lastRecord(core.history.record.lineage, now: now) { try? file.write(record) }
+    func saveAtShutdown(_ lineage: Lineage, now: Int64) {
+        if let record = pilot.lastRecord(lineage, now: now) { try? file.write(record) }
     }
 
     // MARK: Every turn
@@ -51,7 +57,7 @@ struct AutopilotDuties {
     mutating func measure(
         _ counts: OperationCounts, hasCommitted: Bool, isCommitting: Bool, _ context: inout LoopContext
     ) {
-        let (applier, now) = (context.core.applier, context.now)
+        let (applier, now) = (context.applier, context.now)
         if hasCommitted { commits.finishCommit(now: now) }
         let wantsCommit = commits.note(
             applier.store, applier.backend, isCommitting: isCommitting, now: now, timeout: pilot.pace.horizon)
@@ -61,12 +67,12 @@ struct AutopilotDuties {
     }
 
     private mutating func commit(_ context: inout LoopContext) {
-        let (core, backend) = (context.core, context.core.applier.backend)
+        let backend = context.applier.backend
         if backend.pendingOperations == 0 {
-            guard core.mayUseStore else { return }
+            guard context.mayUseStore else { return }
             // A commit needs something to write, and this changes nothing.
             let key = MetaKey.finishedCompactRevision
-            guard let value = try? core.usingStore({ try backend.get(.meta, key) }) else {
+            guard let value = try? backend.get(.meta, key) else {
                 return commits.finishCommit(now: context.now)
             }
             backend.put(.meta, key, value)
@@ -74,12 +80,13 @@ struct AutopilotDuties {
         context.add(.commit)
     }
 
-    /// Limits what `core` applies, and returns the bytes of writes that may be in flight.
-    mutating func limit(_ core: MemberCore, now: Int64) -> Int {
-        let space = space(core.applier)
-        core.applyAllowance = pilot.applyAllowance(
-            space, isLeader: core.isLeader, isWithinEntry: core.applier.backend.isWithinEntry, now: now)
-        return pilot.writeAllowance(space, now: now)
+    /// How much the member may apply, and the bytes of writes that may be in flight.
+    mutating func limits(_ context: borrowing LoopContext) -> (applying: ApplyAllowance?, writing: Int) {
+        guard context.settings.rules.has(.nearQuota) else { return (nil, .max) }
+        let (space, now) = (space(context.applier), context.now)
+        let applying = pilot.applyAllowance(
+            space, isLeader: context.isLeader, isWithinEntry: context.applier.backend.isWithinEntry, now: now)
+        return (applying, pilot.writeAllowance(space, now: now))
     }
 
     // MARK: Facts
@@ -100,9 +107,9 @@ struct AutopilotDuties {
         case .finished(let proposal, let term, let succeeded):
             actions = pilot.finished(proposal, term: term, succeeded: succeeded, now: now)
         case .defragmented(let error):
-            actions = pilot.defragmented(succeeded: error == nil, space(context.core.applier), now: now)
+            actions = pilot.defragmented(succeeded: error == nil, space(context.applier), now: now)
         }
-        for action in actions { context.add(translate(action, context.core)) }
+        for action in actions { context.add(translate(action, context)) }
     }
 
     private func space(_ applier: Applier) -> MemberAutopilot.Space {
@@ -117,32 +124,35 @@ struct AutopilotDuties {
     }
 
     private func facts(_ activity: Activity, _ context: borrowing LoopContext) -> MemberAutopilot.Facts {
-        let core = context.core
-        var facts = MemberAutopilot.Facts(
-            cluster: Self.situation(core, now: context.now), lineage: core.history.record.lineage)
-        facts.space = space(core.applier)
-        facts.term = core.term
-        facts.isLeader = core.isLeader
-        facts.isCurrent = core.leader != 0 && core.hasAppliedInTerm
-        facts.isTransferringLeadership = core.raft.leadTransferee != 0
-        facts.isFit = core.isFitForAutopilot
-        facts.isDisputed = !core.history.record.opponents.isEmpty
+        let raft = context.raft
+        var facts = MemberAutopilot.Facts(cluster: Self.situation(context), lineage: context.history.lineage)
+        facts.space = space(context.applier)
+        facts.term = raft.term
+        facts.isLeader = context.isLeader
+        facts.isCurrent = raft.leader != 0 && context.hasAppliedInTerm
+        facts.isTransferringLeadership = raft.condition.isTransferringLeadership
+        facts.isFit =
+            !context.isDamaged && raft.condition.diskWorks && raft.leader != 0
+            && raft.committedIndex <= context.appliedIndex + Self.maximumLag
+            && context.applier.cluster.members[context.settings.memberID]?.isStarted == true
+        facts.isDisputed = !context.history.opponents.isEmpty
         facts.isDonating = activity.isDonating
         facts.isDefragmenting = activity.isDefragmenting
         facts.isStopping = context.isStopping
         return facts
     }
 
-    private static func situation(_ core: MemberCore, now: Int64) -> Autopilot.Situation {
-        let (applier, progress) = (core.applier, core.raft.status.progress)
-        let members = applier.cluster.sortedMembers.map { member in
-            let isConnected = member.id == core.settings.memberID || core.peerActiveSince(member.id) != nil
-            let match = progress[member.id].flatMap { isConnected && $0.state != .snapshot ? $0.match : nil }
-            return Autopilot.Situation.Member(id: member.id, isLearner: member.isLearner, match: match)
+    private static func situation(_ context: borrowing LoopContext) -> Autopilot.Situation {
+        let (applier, followers) = (context.applier, context.followers)
+        var members: [Autopilot.Situation.Member] = []
+        for member in applier.cluster.sortedMembers {
+            let isConnected = member.id == context.settings.memberID || context.peerActiveSince(member.id) != nil
+            let match = isConnected ? followers.matches[member.id] : nil
+            members.append(Autopilot.Situation.Member(id: member.id, isLearner: member.isLearner, match: match))
         }
-        var situation = Autopilot.Situation(now: now, members: members)
-        situation.committedIndex = core.committedIndex
-        situation.appliedIndex = core.appliedIndex
+        var situation = Autopilot.Situation(now: context.now, members: members)
+        situation.committedIndex = followers.committedIndex
+        situation.appliedIndex = context.appliedIndex
         situation.revision = applier.store.currentRevision
         situation.compactedRevision = applier.store.compactedRevision
         situation.alarms = applier.raisedAlarms
@@ -152,39 +162,37 @@ struct AutopilotDuties {
 
     // MARK: Actions
 
-    private func translate(_ action: MemberAutopilot.Action, _ core: MemberCore) -> LoopAction {
+    private func translate(_ action: MemberAutopilot.Action, _ context: borrowing LoopContext) -> LoopAction {
         switch action {
         case .note(let note): return .note(.autopilot(note))
         case .ask(let poll, let query):
-            guard let member = core.applier.cluster.members[poll.member] else {
+            guard let member = context.applier.cluster.members[poll.member] else {
                 return .autopilot(.heard(poll, .failed))
             }
             return .ask(member, .condition(query), timeout: pilot.pace.timeout) { .autopilot(.heard(poll, $0)) }
         case .propose(let proposal, let term):
-            return Self.propose(proposal, core) { .autopilot(.finished(proposal, term: term, succeeded: $0)) }
+            return Self.propose(proposal, id: context.nextRequestID()) {
+                .autopilot(.finished(proposal, term: term, succeeded: $0))
+            }
         case .defragment: return .defragment { .autopilot(.defragmented($0)) }
         case .save(let record): return .backend(.saveAutopilot(record))
         }
     }
 
     private static func propose(
-        _ proposal: Autopilot.Proposal, _ core: MemberCore, then: @escaping LoopAction.Then<Bool>
+        _ proposal: Autopilot.Proposal, id: UInt64, then: @escaping LoopAction.Then<Bool>
     ) -> LoopAction {
-        var writer = WireWriter()
-        let kind: RaftRequestView.Kind
+        let entry: [UInt8]
         switch proposal {
-        case .promote(let id): return .membership(.promoteHere(id) { then((try? $0.get()) != nil) })
-        case .compact(let revision, _):
-            kind = .compaction
-            CompactionRequest(revision: revision).encode(into: &writer)
+        case .promote(let learner): return .promote(learner) { then($0 == nil) }
+        case .compact(let revision, _): entry = LogEntry.compaction(at: revision, id: id)
         case .disarm(let alarm):
-            kind = .alarm
+            var writer = WireWriter()
             writer.varint(1, UInt64(Etcdserverpb_AlarmRequest.AlarmAction.deactivate.rawValue))
             writer.varint(2, alarm.memberID)
             writer.varint(3, alarm.kind.rawValue)
+            entry = writer.bytes.withUnsafeBytes { LogEntry.encode(.alarm, request: $0, id: id) }
         }
-        let id = core.nextRequestID()
-        let entry = writer.bytes.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id) }
         return .propose(entry, id: id) { reply in
             if case .failure = reply { then(false) } else { then(true) }
         }
@@ -204,16 +212,6 @@ extension MemberCore {
         let voters = confState.voters
         return voters.count { $0 == settings.memberID || peerActiveSince($0) != nil } - (voters.count / 2 + 1)
     }
-
-    /// The committed entries that a member may have left to apply before etcd calls it overloaded.
-    private static let maximumLag: UInt64 = 5_000
-
-    /// Whether the autopilot may count on this member.
-    fileprivate var isFitForAutopilot: Bool {
-        !isDamaged && disk == .working && leader != 0
-            && committedIndex <= appliedIndex + Self.maximumLag
-            && applier.cluster.members[settings.memberID]?.isStarted == true
-    }
 }
 
 extension MemberLoop {
@@ -224,11 +222,7 @@ extension MemberLoop {
         let (hasCommitted, isCommitting) = (!pending.finishedCommits.isEmpty, schedule.isCommitting)
         run { autopilot.measure(counts, hasCommitted: hasCommitted, isCommitting: isCommitting, &$0) }
         if now >= autopilot.nextLook { run { autopilot.take(.look, autopilotActivity, &$0) } }
-        let (before, allowance) = (requests.allowance, autopilot.limit(core, now: now))
-        requests.allowance = allowance
-        guard requests.isHeldBack else { return }
-        // Responses of this turn may have made room, too.
-        if allowance > before || allowance > 0 && !pending.answers.byOrigin.isEmpty { asksForTurn() }
-        if allowance == 0 { run { autopilot.take(.heldWrites, autopilotActivity, &$0) } }
+        (core.applyAllowance, writeAllowance) = run { autopilot.limits($0) }
+        if core.raft.condition.holdsWrites, writeAllowance == 0 { perform(.autopilot(.heldWrites)) }
     }
 }

@@ -58,8 +58,10 @@ extension MemberCore {
         let file = (backend.fileSize, backend.sizeInUse, backend.pendingBytes)
         let here = max(committed.bytes, Int(max(committedIndex, appliedIndex) - appliedIndex) * brake.meanBytes)
         // The quota must also admit another request like the next.
-        let left = (here + (committed.first?.data.count ?? 0), max(announcedCommit, committedIndex) - committedIndex)
-        return brake.holds(left: left, file, quota: Int(quota.bytes))
+        let left = (
+            here + (committed.first?.data.count ?? 0), max(raft.announcedCommit, committedIndex) - committedIndex
+        )
+        return brake.holds(left: left, file, quota: Int(settings.quotaBytes))
             && (hasBacklog || backend.readerKeepsDroppedPages)
     }
 }

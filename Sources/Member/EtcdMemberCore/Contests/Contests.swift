@@ -38,7 +38,7 @@ struct Contests {
 extension MemberCore {
     /// The members to ask about a contested entry. One that was forced to be alone has only its old peers in its log.
     fileprivate var peersForContests: [Member] {
-        guard !(start.isOnlyVoter && appliedIndex < start.commit) else { return [] }
+        guard !(start.endsAlone && appliedIndex < start.commit) else { return [] }
         let cluster = applier.cluster
         return otherMembers
             + contests.firstPeers.filter { cluster.members[$0.id] == nil && !cluster.removed.contains($0.id) }
@@ -59,12 +59,10 @@ extension MemberCore {
         }
         let id = entry.data.withUnsafeBytes { try? RaftRequestView($0).id } ?? 0
         let restarted = peers.keys.filter(applier.hasRestartedUnderAlarm)
-        var ruling = usingStore { [applier] in
-            Ruling(
-                at: entry.index, peers: peers, own: applier.ownFlaws, restarted: restarted,
-                isProposer: { Applier.mayHaveAssigned(id, member: $0) },
-                admission: { applier.admission(of: entry, under: $0) })
-        }
+        var ruling = Ruling(
+            at: entry.index, peers: peers, own: applier.ownFlaws, restarted: restarted,
+            isProposer: { Applier.mayHaveAssigned(id, member: $0) },
+            admission: { applier.admission(of: entry, under: $0) })
         // An entry from before this member joined may be older than the releases that the others run now.
         if applier.cluster.members[settings.memberID] == nil { ruling.isCertain = false }
         contests.precedents.add(ruling)

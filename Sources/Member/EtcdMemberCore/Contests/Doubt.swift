@@ -1,4 +1,6 @@
 import EtcdAPI
+import EtcdApplier
+import EtcdConsensus
 import EtcdInvariants
 import EtcdRaftMessages
 import EtcdRepair
@@ -12,14 +14,14 @@ struct Doubt {
     private enum State {
         case settled
         /// `ownWrite` is the first revision that a client of this member has made since. No comparison covers `held` yet.
-        case holding(ownWrite: Int64?, held: MemberLoop.Answers)
+        case holding(ownWrite: Int64?, held: [RequestOutcome])
         /// Responses leave at once, and the keys are still checked.
         case watching
     }
 
     private var state = State.settled
     /// The comparison in progress, and the responses that it covers.
-    private var comparing: (revision: Int64, held: MemberLoop.Answers)?
+    private var comparing: (revision: Int64, held: [RequestOutcome])?
     /// The auth revision at which an inherited difference has last opened a doubt.
     fileprivate var doubtedAuthRevision: UInt64?
     /// The auth revision of the last refused entry that has opened a doubt.
@@ -31,7 +33,7 @@ struct Doubt {
 
     /// The doubt begins, or begins again.
     mutating func begin() {
-        let held = if case .holding(_, let held) = state { held } else { MemberLoop.Answers() }
+        let held = if case .holding(_, let held) = state { held } else { [RequestOutcome]() }
         state = .holding(ownWrite: nil, held: held)
     }
 
@@ -40,26 +42,26 @@ struct Doubt {
     }
 
     /// Holds `answers` back. Returns whether to compare the store, which is at `revision`; ``compared(_:_:)`` must then follow.
-    mutating func hold(_ answers: MemberLoop.Answers, at revision: Int64) -> Bool {
+    mutating func hold(_ answers: [RequestOutcome], at revision: Int64) -> Bool {
         guard case .holding(let ownWrite, var held) = state else {
             invariantFailure("a response is held back without a doubt")
         }
-        held.add(answers)
+        held += answers
         let compares = comparing == nil && !held.isEmpty
-        if compares { comparing = (revision, exchange(&held, with: MemberLoop.Answers())) }
+        if compares { comparing = (revision, exchange(&held, with: [])) }
         state = .holding(ownWrite: ownWrite, held: held)
         return compares
     }
 
     /// Releases the responses that the comparison covers. If no majority has the same hash, their clients get the error that says that
     /// a write may or may not have been applied.
-    mutating func compared(_ isConfirmed: Bool, _ answers: inout MemberLoop.Answers) {
+    mutating func compared(_ isConfirmed: Bool, _ answers: inout [RequestOutcome]) {
         guard let (revision, covered) = comparing.take() else {
             invariantFailure("a comparison ends that has not begun")
         }
-        answers.add(covered, failure: isConfirmed ? nil : .timeout)
+        answers += isConfirmed ? covered : covered.map { RequestOutcome(id: $0.id, .failure(.timeout)) }
         guard isConfirmed, case .holding(let ownWrite?, let held) = state, revision >= ownWrite else { return }
-        answers.add(held)
+        answers += held
         state = .watching
     }
 
@@ -69,9 +71,9 @@ struct Doubt {
     }
 
     /// The member stops. Its next start takes up an open doubt again.
-    mutating func end(_ answers: inout MemberLoop.Answers) {
+    mutating func end(_ answers: inout [RequestOutcome]) {
         guard case .holding(_, let held) = state else { return }
-        answers.add(held, failure: .stopped)
+        answers += held.map { RequestOutcome(id: $0.id, .failure(.stopped)) }
         state = .watching
     }
 }
@@ -109,23 +111,29 @@ extension MemberLoop {
         core.doubt.begin()
     }
 
-    /// Answers the requests that `output` has applied, or holds their responses back. Returns whether that has made room for others.
-    func finishRequests(_ output: MemberCore.Output) -> Bool {
+    /// Lets Raft's owner answer the requests that `output` has applied, or holds the responses to clients back.
+    func passOnOutcomes(of output: MemberCore.Output) {
         if core.doubt.isOpen, pending.hasTicked {
             if !core.mayHaveEtcdPeer() { core.doubt.stopWatching() }
             if core.doubt.isOpen { carryOut(integrity.checkKeysIfDue(integrityFacts)) }
         }
-        guard core.doubt.holdsResponses else {
-            return requests.finish(output, core, now: now, &pending.answers)
+        unreported.withoutTimeout += output.requestsWithoutTimeout
+        guard core.doubt.holdsResponses else { return unreported.outcomes += output.outcomes.map(RequestOutcome.init) }
+        var answers: [RequestOutcome] = []
+        for outcome in output.outcomes.map(RequestOutcome.init) {
+            let isOwn = Applier.mayHaveAssigned(outcome.id, member: core.settings.memberID)
+            if isOwn, RequestIDs.Series.clients.contains(outcome.id) {
+                answers.append(outcome)
+                unreported.withoutTimeout.append(outcome.id)
+            } else {
+                unreported.outcomes.append(outcome)
+            }
         }
-        var answers = Answers()
-        let hasMadeRoom = requests.finish(output, core, now: now, &answers)
         let store = core.applier.store.publisher.latest()
         if core.doubt.hold(answers, at: store.currentRevision) {
             carryOut(
                 integrity.confirmWrites(
                     revision: store.currentRevision, compacted: store.compactedRevision, integrityFacts))
         }
-        return hasMadeRoom
     }
 }

@@ -2,8 +2,10 @@ import EtcdAutopilot
 import EtcdBackend
 import EtcdBolt
 import EtcdConfiguration
+import EtcdConsensus
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdLineage
 import EtcdMVCC
 import EtcdRaftMessages
 import EtcdRepair
@@ -88,7 +90,7 @@ package final class BackendWork {
     private let disk: any Disk
     private let walDirectory: String
     /// That of the last purge.
-    private var needed = NeededLog(from: 0, growth: 2 * MemberCore.snapshotBytes, databaseSize: 0)
+    private var needed = NeededLog(from: 0, growth: 2 * MemberSettings.usualSnapshotBytes, databaseSize: 0)
     private let snapshots: SnapshotDirectory
     private let kept: Kept
     /// The newest record, if the disk has had no room for it. Each commit tries again.

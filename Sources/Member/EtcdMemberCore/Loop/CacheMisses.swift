@@ -1,3 +1,5 @@
+import EtcdBackend
+
 /// Decides when long reads of the store ask for their pages ahead of their use. That costs system calls, so it is done only while the
 /// process reads from a disk at all.
 package struct CacheMisses {
@@ -10,8 +12,8 @@ package struct CacheMisses {
     package init() {}
 
     /// To be called at each tick, with the number of reads from disks so far.
-    package mutating func note(reads count: Int, _ core: MemberCore, now: Int64) {
+    package mutating func note(reads count: Int, of backend: Backend, now: Int64) {
         if exchange(&reads, with: count) != count { coldUntil = now + Self.memory }
-        core.applier.backend.database.isCold = now < coldUntil
+        backend.database.isCold = now < coldUntil
     }
 }

@@ -19,7 +19,7 @@ extension MemberLoop {
         defer { leaveChecksums() }
         if core.isDamaged { return }
         do throws(BackendError) { try core.applier.backend.commitNow() } catch { throw .commit(error) }
-        autopilot.saveAtShutdown(core, now: now)
+        autopilot.saveAtShutdown(core.history.record.lineage, now: now)
         let (files, store) = (core.stateMachine, core.applier.store)
         do {
             try HistoryFile(beside: files.snapshots.path, on: files.disk).write(core.history.record, leaving: store)

@@ -1,4 +1,5 @@
 import EtcdConfiguration
+import EtcdConsensus
 import EtcdMVCC
 
 /// Begins automatic compactions of the store, and carries out every compaction in steps.
@@ -26,17 +27,18 @@ struct CompactionSteps {
 
     /// A heartbeat interval has passed.
     mutating func tick(_ context: inout LoopContext) {
-        let (core, now) = (context.core, context.now)
-        guard core.leader != 0 else { return }
-        let due = automatic.due(now: now, revision: core.applier.store.currentRevision, isLeader: core.isLeader)
-        guard let due else { return }
+        let (revision, now) = (context.applier.store.currentRevision, context.now)
+        guard context.raft.leader != 0,
+            let due = automatic.due(now: now, revision: revision, isLeader: context.isLeader)
+        else { return }
         context.add(.note(.startsAutoCompaction(revision: due)))
-        core.compact(at: due, now: now)
+        let id = context.nextRequestID()
+        context.submit(LogEntry.compaction(at: due, id: id), id: id)
     }
 
     /// Drops `limit` changes of the pending compaction, or else as many as configured.
     mutating func step(limit: Int?, _ context: inout LoopContext) {
-        let store = context.core.applier.store
+        let store = context.applier.store
         if case .idle = state { state = .running(target: store.compactedRevision, startedAt: context.now) }
         guard !store.pacedCompactionStep(limit: limit ?? self.limit), case .running(let target, let start) = state
         else {

@@ -71,10 +71,10 @@ struct DefragmentationCalls {
         guard case .awaitingCommit = state else { return }
         invariant(!waiting.isEmpty, "a defragmentation begins that nobody has asked for")
         state = .running(exchange(&waiting, with: []))
-        let backend = context.core.applier.backend
+        let backend = context.applier.backend
         context.add(.note(.startsDefragmentation(fileSize: backend.fileSize, sizeInUse: backend.sizeInUse)))
         var piece = piece
-        if context.core.applier.isOutOfSpace { piece.bytes *= Self.stepsAtOnce }
+        if context.applier.isOutOfSpace { piece.bytes *= Self.stepsAtOnce }
         context.add(.backend(.defragment(backend.beginDefragmentation(piece: piece))))
     }
 
@@ -98,10 +98,10 @@ struct DefragmentationCalls {
     }
 
     private func takeOver(_ work: Defragmentation, _ report: DefragmentationReport, _ context: inout LoopContext) {
-        let backend = context.core.applier.backend
+        let backend = context.applier.backend
         let (fileSize, sizeInUse) = (backend.fileSize, backend.sizeInUse)
         context.add(.retire(backend.finishDefragmentation(work)))
-        context.core.applier.store.publish()
+        context.applier.store.publish()
         let sizes = DefragmentationSizes(file: (fileSize, backend.fileSize), inUse: (sizeInUse, backend.sizeInUse))
         context.add(.note(.finishedDefragmentation(report, sizes)))
     }

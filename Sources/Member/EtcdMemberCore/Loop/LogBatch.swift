@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdRaftMessages
 import EtcdWriteAheadLog
 
@@ -9,22 +10,11 @@ package struct LogBatch {
     package enum Order: Sendable {
         case append(Message)
         /// The snapshot's file is on disk: the log gets its record, and may forget what is before it.
-        case record(Record)
-    }
-
-    package struct Record: Sendable {
-        package let snapshot: Snapshot
-        /// Whether a member may yet be sent the entries before it from the WAL. etcd would have them in memory.
-        let isLogNeeded: Bool
-
-        package func write(to log: WriteAheadLog) throws {
-            try log.saveSnapshot(WALSnapshot(snapshot.metadata))
-            log.releaseLocks(below: snapshot.metadata.index, keepingCache: isLogNeeded)
-        }
+        case record(SnapshotRecord)
     }
 
     package private(set) var appended: [Message] = []
-    package private(set) var records: [Record] = []
+    package private(set) var records: [SnapshotRecord] = []
     package private(set) var mustSynchronize = false
     /// Where the log begins after the leader's snapshots in this batch.
     private var start: UInt64 = 0
@@ -49,6 +39,13 @@ package struct LogBatch {
     /// segments before it be dropped.
     package func finish(_ log: WriteAheadLog) {
         if start > 0 { log.releaseLocks(below: start) }
+    }
+}
+
+extension SnapshotRecord {
+    package func write(to log: WriteAheadLog) throws {
+        try log.saveSnapshot(WALSnapshot(snapshot.metadata))
+        log.releaseLocks(below: snapshot.metadata.index, keepingCache: isLogNeeded)
     }
 }
 

@@ -21,31 +21,20 @@ package struct EndReason {
 }
 
 extension MemberLoop {
-    /// The first half of what a turn orders: work for other machines and for the log's disk.
+    /// The first half of what a turn orders.
     package struct Dispatch {
-        /// For other members; these need not wait for this member's disk.
-        package var messages: [Message] = []
         /// Snapshots for other members, with the databases that belong to them.
         /// ``Event/snapshotReported(to:succeeded:)`` reports the result of each.
         package var snapshots: [(Message, BackendSnapshot)] = []
         /// Set when the process must end now. Nothing after this is carried out.
         package var end: EndReason?
-        /// For the log, in order. ``Event/appended(_:)`` hands them back when they are on disk.
-        package var appends: [Message] = []
-        /// Snapshots whose files are on disk, and of which the log is to have a record.
-        package var recorded: [LogBatch.Record] = []
-        /// Only a stand-in has the rest, which is as in ``Orders``.
-        package var answers = Answers()
-        package var errands: [Errand] = []
-        package var renewals: [RenewalAnswer] = []
-        package var replies: [() -> Void] = []
     }
 
     /// The second half of what a turn orders, in the order of the fields.
     package struct Orders {
         /// What happened, for the member's log.
         package var notes: [MemberNote] = []
-        /// What the core did. Its messages and appends are in the ``Dispatch``.
+        /// What the core did.
         package var applied = MemberCore.Output()
         /// For the backend, in order: a leader's snapshot ends a defragmentation that came before it. One that came after it would
         /// put the old file in the place of the snapshot's.
@@ -58,15 +47,8 @@ extension MemberLoop {
         package var asksVersions: [Member] = []
         /// Whether a heartbeat interval has passed.
         package var hasTicked = false
-        /// Whether leases were checked, and how many had expired.
-        package var attendsToLeases = false
-        package var expiredLeases = 0
-        /// Requests that timed out.
-        package var timedOutRequests = 0
-        package var answers = Answers()
-        /// Linearizable reads that may be answered from the published view, or have failed.
-        package var reads: [(reads: Reads, error: EtcdError?)] = []
-        package var renewals: [RenewalAnswer] = []
+        /// Whether the leader was forgotten because its process has ended.
+        package var leaderEnded = false
         /// To be called in order.
         package var callbacks: [() -> Void] = []
         /// The replies to ``MemberRequest``s, to be called in order.
@@ -74,13 +56,8 @@ extension MemberLoop {
         package var errands: [Errand] = []
         /// Set once, when the member may serve clients.
         package var becomesReady = false
-        /// Set when this member was removed from the cluster and is to stop.
-        package var stopsAsRemoved = false
         /// Set when the process must end now.
         package var end: EndReason?
-
-        /// Whether the leader was forgotten in this turn because its process has ended.
-        package var leaderEnded: Bool { notes.contains(where: \.isLeaderEnded) }
     }
 
     /// A leader's snapshot that is to replace this member's state; see ``StateMachineFiles/restore(_:publisher:)``.
@@ -110,21 +87,7 @@ package enum MemberNote {
     case startsAutoCompaction(revision: Int64)
     case autopilot(AutopilotNote)
     case finishedCompaction(revision: Int64, milliseconds: Int64)
-    /// Times in milliseconds.
-    case lateHeartbeat(interval: Int64, exceededBy: Int64)
-    case leaderEnded(UInt64)
-    /// So many proposals of other members found no room in the log until their timeouts.
-    case forwardedProposalsExpired(Int)
-    case refusedMembershipChange(Cluster.Refusal)
-    case movesLeader(from: UInt64, to: UInt64)
-    case movedLeader(from: UInt64, to: UInt64, EtcdError?)
-    /// A stopping leader found no member to transfer leadership to.
-    case noSuccessor
-    /// The result of this leader's attempt to promote a learner.
-    case promotion(failure: MembershipChangeError?)
     case integrity(Integrity.Note)
-    case removed
-    case disk(DiskNotice, hasFailed: Bool)
     /// The member exits for this reason once another member leads.
     case givesUp(EndReason)
     case startsDefragmentation(fileSize: Int, sizeInUse: Int)
@@ -137,6 +100,4 @@ package enum MemberNote {
     /// A downgrade to this version has begun, or has ended.
     case downgrade(to: ClusterVersion?)
     case readyToDowngrade(to: ClusterVersion)
-
-    var isLeaderEnded: Bool { if case .leaderEnded = self { true } else { false } }
 }

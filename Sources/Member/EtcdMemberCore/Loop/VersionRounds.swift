@@ -22,41 +22,51 @@ struct VersionRounds {
         var isReadyToDowngrade = false
     }
 
-    /// Notes what a turn has changed, and returns whether there is something to do because of it.
-    mutating func note(_ core: MemberCore, _ notes: inout [MemberNote]) -> Bool {
-        let cluster = core.applier.cluster
+    /// Notes what a turn has changed.
+    mutating func follow(_ context: inout LoopContext) {
+        let cluster = context.applier.cluster
         var now = Seen(version: cluster.version, downgradeTarget: cluster.downgradeTarget)
-        if core.isLeader && core.hasAppliedInTerm { now.ledTerm = core.term }
+        if context.isLeader && context.hasAppliedInTerm { now.ledTerm = context.raft.term }
         if let target = cluster.downgradeTarget {
-            now.isReadyToDowngrade = cluster.version == target && !core.needsSnapshot
+            now.isReadyToDowngrade = cluster.version == target && !context.applier.needsSnapshot
         }
-        guard now != seen else { return false }
+        guard now != seen else { return }
         if let version = now.version, version != seen.version {
-            notes.append(.clusterVersion(version, before: seen.version))
-            let maximum = core.settings.maximumClusterVersion
-            if version > maximum, maximum < .server { notes.append(.aboveMaximumVersion(maximum)) }
+            context.add(.note(.clusterVersion(version, before: seen.version)))
+            let maximum = context.settings.maximumClusterVersion
+            if version > maximum, maximum < .server { context.add(.note(.aboveMaximumVersion(maximum))) }
         }
-        if now.downgradeTarget != seen.downgradeTarget { notes.append(.downgrade(to: now.downgradeTarget)) }
+        if now.downgradeTarget != seen.downgradeTarget { context.add(.note(.downgrade(to: now.downgradeTarget))) }
         if let target = now.downgradeTarget, now.isReadyToDowngrade, !seen.isReadyToDowngrade {
-            notes.append(.readyToDowngrade(to: target))
+            context.add(.note(.readyToDowngrade(to: target)))
         }
         seen = now
         nextQuestion = 0
-        return true
+        context.add(.turn)
     }
 
     /// The members to ask now.
-    mutating func question(_ core: MemberCore, now: Int64) -> [Member] {
-        guard now >= nextQuestion, !isAsking, core.isLeader, core.hasAppliedInTerm else { return [] }
-        nextQuestion = now + (core.clusterVersion == nil ? Self.firstInterval : Self.interval)
-        let others = core.applier.cluster.sortedMembers.filter { $0.id != core.settings.memberID }
-        if others.isEmpty { take([], core, now: now) } else { isAsking = true }
+    mutating func question(_ context: inout LoopContext) -> [Member] {
+        guard context.now >= nextQuestion, !isAsking, context.isLeader, context.hasAppliedInTerm else { return [] }
+        nextQuestion = context.now + (context.applier.cluster.version == nil ? Self.firstInterval : Self.interval)
+        let others = context.otherMembers
+        if others.isEmpty { take([], &context) } else { isAsking = true }
         return others
     }
 
-    /// Takes the server versions that the members reported, if they did.
-    mutating func take(_ servers: [ClusterVersion?], _ core: MemberCore, now: Int64) {
+    /// Takes the server versions that the other members reported, if they did.
+    mutating func take(_ servers: [ClusterVersion?], _ context: inout LoopContext) {
         isAsking = false
-        core.decideClusterVersion([core.settings.maximumClusterVersion] + servers, now: now)
+        Self.decide([context.settings.maximumClusterVersion] + servers, &context)
+    }
+
+    /// If this member leads, proposes the version that follows from those of all `servers`, and returns it.
+    @discardableResult
+    static func decide(_ servers: [ClusterVersion?], _ context: inout LoopContext) -> ClusterVersion? {
+        let (entries, ledFor) = (context.clusterEntries, context.now - (context.raft.electedAt ?? context.now))
+        guard context.isLeader, let next = entries.nextVersion(servers, ledFor: ledFor) else { return nil }
+        let id = context.nextRequestID()
+        context.submit(entries.setting(next, id: id), id: id)
+        return next
     }
 }

@@ -62,15 +62,18 @@ extension MemberCore {
     }
 
     func finishSnapshotComparison(_ finding: SnapshotIntake.Finding) {
-        let message = snapshotIntake.finish()
+        let message = snapshotIntake.current
+        var isAdmitted = false
         switch finding {
-        case .unreadable: return
+        case .unreadable: break
         case .differs(let revision) where indexToRestore(message) != nil:
             refuseSnapshot(message, because: "its store differs from this member's at revision \(revision)")
         case .lacksKeys where indexToRestore(message) != nil:
             refuseSnapshot(message, because: "its store lacks keys of this member's, and may have another history")
-        case .continues, .differs, .lacksKeys: if !isDamaged { step(message) }
+        case .continues, .differs, .lacksKeys:
+            isAdmitted = !isDamaged && (message.term < term || admitsSnapshot(message))
         }
+        requests.append(.snapshotVerdict(isAdmitted ? message : nil))
     }
 
     /// To be called once an entry of this run is applied. That comes after all that was committed before the start, so a database
@@ -85,10 +88,7 @@ extension MemberCore {
     }
 
     func endReason(for refusal: StartError) -> EndReason {
-        if let lost = raft.damage {
-            return EndReason("the member cannot follow its cluster", FormerClusterRuns(damage: lost))
-        }
-        return damage.map(EndReason.init) ?? EndReason("the member cannot follow its cluster", refusal)
+        damage.map(EndReason.init) ?? EndReason("the member cannot follow its cluster", refusal)
     }
 
     /// After a start the database is ahead of the applied index.
@@ -121,7 +121,7 @@ extension MemberCore {
         facts.isDamaged = isDamaged
         facts.needsTrial = history.record.standing.isOnTrial
         facts.isNewFile = applier.backend.database.hasNewChecksums
-        facts.firstIndex = firstAvailableIndex
+        facts.firstIndex = raft.firstAvailableIndex
         facts.receivers = Set(transfers.underWay.keys)
         facts.fileSize = applier.backend.fileSize
         facts.requestTimeout = settings.requestTimeout
@@ -134,7 +134,7 @@ extension MemberCore {
         if isDamaged { return true }
         if transfers.underWay[member]?.repair != nil { return false }
         // A leader that is not ready after two election timeouts may need the receiver for its quorum.
-        let mayWait = integrity.isReady || now < (electedAt ?? now) + 2 * settings.electionMilliseconds
+        let mayWait = integrity.isReady || now < (raft.electedAt ?? now) + 2 * settings.electionMilliseconds
         return integrity.isDisputed || integrity.isUnverified && mayWait
     }
 

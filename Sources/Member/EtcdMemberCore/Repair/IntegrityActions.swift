@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
@@ -27,8 +28,10 @@ extension MemberLoop {
             case .sendStore(let member, let repair): core.donateStore(to: member, repair: repair)
             case .confirmBase(let id, let isConfirmed):
                 if let reply = baseReplies.removeValue(forKey: id) { answer(reply, isConfirmed) }
-            case .confirmWrites(let isConfirmed): core.doubt.compared(isConfirmed, &pending.answers)
-            case .raiseAlarm(let member): core.raiseCorruptAlarm(for: member, now: now)
+            case .confirmWrites(let isConfirmed): core.doubt.compared(isConfirmed, &unreported.outcomes)
+            case .raiseAlarm(let member):
+                let id = core.nextRequestID()
+                core.propose(LogEntry.raising(.corrupt, for: member, id: id), id: id)
             }
             if action.changesHistory { pending.backendWork.append(.saveHistory(core.history.record)) }
             if action.changesCore { asksForTurn() }
@@ -68,10 +71,7 @@ extension MemberLoop {
     }
 
     func follow(_ decision: Decision) {
-        if decision == .giveUpEntries {
-            core.raft.lostEntries = nil
-            return
-        }
+        if decision == .giveUpEntries { return core.requests.append(.giveUpLostEntries) }
         guard integrity.isDisputed else { return }
         if decision == .keep { return carryOut(integrity.keepStore()) }
         // Nobody could give it a store, and it would end at every start.

@@ -24,7 +24,7 @@ extension MemberLoop {
         case .base(let reply, let confirmed):
             afterNextCommit { [unowned self] in
                 let time = timeOfDay()
-                let result = Result { try core.usingStore { try BaseSource.read(core.applier, time: time) } }
+                let result = Result { try BaseSource.read(core.applier, time: time) }
                 answer(reply, result.map(\.source))
                 guard case .success(let (source, compacted)) = result else { return }
                 let id = core.nextRequestID()
@@ -56,22 +56,21 @@ extension BaseSource {
     }
 }
 
-extension BackupJournal {
+extension MemberCore {
     /// `isNew` is false for an entry that the database already had, whose result is not known any more.
-    func record(_ entry: Entry, isNew: Bool, of core: MemberCore, now: Int64) {
-        record(
-            entry, revision: isNew ? core.applier.store.currentRevision : 0, history: core.history.record.lineage,
-            flaws: core.contests.precedents[entry.index]?.flaws, now: now, effect: core.applier.effect)
+    func recordForBackup(_ entry: Entry, isNew: Bool, now: Int64) {
+        backupJournal?.record(
+            entry, revision: isNew ? applier.store.currentRevision : 0, history: history.record.lineage,
+            flaws: contests.precedents[entry.index]?.flaws, now: now, effect: applier.effect)
     }
 
-    func noteTurn(of core: MemberCore, now: Int64) {
-        let isAlone = core.confState.voters.count + core.confState.learners.count == 1
-        let status = Status(
-            index: core.appliedIndex, revision: core.applier.store.currentRevision, isLeader: core.isLeader,
-            isAlone: isAlone)
-        note(
-            status, history: core.history.record.lineage,
-            commit: core.isLeader ? (core.committedIndex, core.term) : nil, hasCommitted: core.hasAppliedInTerm,
-            electionTimeout: core.settings.electionMilliseconds, now: now)
+    func noteTurnForBackup(now: Int64) {
+        guard let backupJournal else { return }
+        let isAlone = confState.voters.count + confState.learners.count == 1
+        let status = BackupJournal.Status(
+            index: appliedIndex, revision: applier.store.currentRevision, isLeader: isLeader, isAlone: isAlone)
+        backupJournal.note(
+            status, history: history.record.lineage, commit: isLeader ? (committedIndex, term) : nil,
+            hasCommitted: hasAppliedInTerm, electionTimeout: settings.electionMilliseconds, now: now)
     }
 }

@@ -30,9 +30,9 @@ struct DowngradeCall {
     func advance(_ own: PublishedAttributes, refusal: EtcdError?, _ context: inout LoopContext) {
         do throws(EtcdError) {
             switch state {
-            // The core times the read out, with the errors that a client's would get.
+            // Raft's owner times the read out, with the errors that a client's would get.
             case .new: context.add(.read(deadline: .max) { next(.caughtUp($0)) })
-            case .caughtUp(nil): try proceed(unasked: context.core.otherMembers, own, refusal, &context)
+            case .caughtUp(nil): try proceed(unasked: context.otherMembers, own, refusal, &context)
             case .heard(_, .readsStoreV2(true), let unasked): try proceed(unasked: unasked, own, refusal, &context)
             case .heard(_, .readsStoreV2(false), _): throw .invalidDowngradeTargetVersion
             case .heard(let member, _, _):
@@ -53,8 +53,7 @@ struct DowngradeCall {
     private func proceed(
         unasked: [Member], _ own: PublishedAttributes, _ refusal: EtcdError?, _ context: inout LoopContext
     ) throws(EtcdError) {
-        let core = context.core
-        let target = try checkedTarget(core)
+        let target = try checkedTarget(context.clusterEntries)
         if target == .oldestTarget, let member = unasked.first {
             let rest = Array(unasked.dropFirst())
             return context.add(
@@ -62,10 +61,10 @@ struct DowngradeCall {
                     next(.heard(from: member, $0, unasked: rest))
                 })
         }
-        if case .validate = action { return context.answer(reply, .success(Self.validResponse(core))) }
+        if case .validate = action { return context.answer(reply, .success(Self.validResponse(context))) }
         if let refusal { throw refusal }
-        let id = core.nextRequestID()
-        context.add(.propose(core.downgradeEntry(target, id: id, own), id: id) { next(.applied($0)) })
+        let id = context.nextRequestID()
+        context.add(.propose(context.clusterEntries.downgrade(to: target, id: id, own), id: id) { next(.applied($0)) })
     }
 
     private func next(_ state: State) -> LoopAction {
@@ -73,19 +72,19 @@ struct DowngradeCall {
     }
 
     /// Nil ends the downgrade in progress.
-    private func checkedTarget(_ core: MemberCore) throws(EtcdError) -> ClusterVersion? {
+    private func checkedTarget(_ entries: ClusterEntries) throws(EtcdError) -> ClusterVersion? {
         switch action {
-        case .validate(let version), .enable(let version): return try core.checkDowngrade(to: version)
+        case .validate(let version), .enable(let version): return try entries.checkDowngrade(to: version)
         case .cancel:
-            guard core.applier.cluster.downgradeTarget != nil else { throw .noInflightDowngrade }
+            guard entries.cluster.downgradeTarget != nil else { throw .noInflightDowngrade }
             return nil
         }
     }
 
-    private static func validResponse(_ core: MemberCore) -> [UInt8] {
+    private static func validResponse(_ context: borrowing LoopContext) -> [UInt8] {
         var response = Etcdserverpb_DowngradeResponse()
-        response.header = Etcdserverpb_ResponseHeader(core.header)
-        response.version = core.clusterVersion?.series ?? ""
+        response.header = Etcdserverpb_ResponseHeader(context.header)
+        response.version = context.applier.cluster.version?.series ?? ""
         guard let bytes: [UInt8] = try? response.serializedBytes() else {
             invariantFailure("a header and a version do not encode")
         }

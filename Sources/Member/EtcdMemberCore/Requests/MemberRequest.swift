@@ -3,27 +3,21 @@ import EtcdApplier
 import EtcdAuth
 import EtcdAutopilot
 import EtcdBackend
+import EtcdConsensus
 import EtcdDataDirectory
 import EtcdMembership
-import EtcdRaft
 import EtcdRepair
 import EtcdStoreV2
 
-/// The requests to a ``MemberLoop`` other than those that come in batches: proposals, reads and renewals.
+/// The requests to a ``MemberLoop`` which need the state machine. Raft's owner takes the others, as `ConsensusRequest`s.
 ///
 /// A request carries its reply. The loop decides what the reply gets and hands the call to its owner in
 /// ``MemberLoop/Orders/replies``. Replies see only values, so the requester can encode and send, but not reach into the
 /// loop.
 package enum MemberRequest: Sendable {
     /// Called once, by the loop's owner.
-    package typealias Reply<Value> = @Sendable (Value) -> Void
-    /// Whether the caller still waits. As in etcd, a change of members or of the leader does not time out before it has left.
-    package typealias IsAwaited = @Sendable () -> Bool
-    package typealias Members = Result<WithHeader<[Member]>, MembershipChangeError>
+    package typealias Reply = ConsensusRequest.Reply
 
-    /// What this member knows of itself and its cluster.
-    case overview(Reply<MemberOverview>)
-    case raftStatus(Reply<EtcdRaft.Status>)
     /// The store's file with everything that is applied by now.
     case database(Reply<DatabaseCopy>)
     case defragment(Reply<EtcdError?>)
@@ -31,22 +25,10 @@ package enum MemberRequest: Sendable {
     indirect case condition(ConditionQuery, Reply<MemberCondition>)
     case backup(BackupRequest)
 
-    case changeMembers(MemberChange, while: IsAwaited? = nil, Reply<Members>)
     /// For a client that cannot authenticate. The reply is nil if v2 or v3 auth is enabled.
-    case changeMembersAnonymously(MemberChange, Reply<Members?>)
-    case moveLeader(to: UInt64, while: IsAwaited? = nil, Reply<EtcdError?>)
+    case changeMembersAnonymously(MemberChange, Reply<ConsensusRequest.Members?>)
     /// The reply is the encoded response.
     case downgrade(DowngradeAction, Reply<Result<[UInt8], EtcdError>>)
-
-    /// The report is nil if there is no such lease. `caller` is nil unless keys are asked for and permissions checked.
-    case timeToLive(lease: Int64, keys: Bool, caller: Caller?, Reply<Result<WithHeader<LeaseReport?>, EtcdError>>)
-    case leases(caller: Caller, Reply<Result<WithHeader<[Int64]>, EtcdError>>)
-    /// The reply says why `caller` may not attach keys to these leases, or revoke them; nil when it may.
-    case checkAttaching(leases: Set<Int64>, caller: Caller, Reply<EtcdError?>)
-
-    /// What other members forward to the leader. None of it is forwarded again.
-    case leasesForPeer([LeaseQuestion], Reply<[LeaseAnswer]>)
-    case promoteForPeer(UInt64, Reply<Result<[Member], MembershipChangeError>>)
 
     /// Another member compares its history with this one's. The reply is nil if this one is damaged.
     case reportHistory(HistorySpan, Reply<HistoryReport?>)
@@ -64,18 +46,6 @@ package enum MemberRequest: Sendable {
     case endWatchStoreV2(UInt64)
     /// The reply is the text of `/v2/stats/store`.
     case statisticsOfStoreV2(Reply<[UInt8]>)
-
-    /// The member is about to stop. The reply comes when another member leads, or none can. To be asked again when its clients are gone, since it
-    /// may have been elected meanwhile.
-    case prepareToStop(Reply<Void>)
-    /// The disk has failed. The reply comes when this member no longer leads, or no other can.
-    case diskFailed(Reply<Void>)
-}
-
-/// A result, and the header of the response that carries it.
-package struct WithHeader<Value: Sendable>: Sendable {
-    package var header: ResponseHeader
-    package var value: Value
 }
 
 /// A member at one moment.
@@ -115,31 +85,15 @@ extension MemberLoop {
     /// Takes a request, as ``take(_:)`` takes an event.
     package func take(request: MemberRequest) {
         switch request {
-        case .overview(let reply): answer(reply, isStandingIn ? core.settledOverview : overview)
-        case .raftStatus(let reply): answer(reply, core.raft.status)
         case .database(let reply): afterNextCommit { [unowned self] in answer(reply, DatabaseCopy(core)) }
         case .defragment(let reply): perform(.defragment(then: LoopAction.replying(reply)))
         case .condition(let query, let reply): perform(.autopilot(.query(query, reply)))
         case .backup(let request): take(backup: request)
-        case .changeMembers(let change, let isAwaited, let reply):
-            perform(.membership(.change(change, while: isAwaited, reply)))
         case .changeMembersAnonymously(let change, let reply):
             if core.applier.auth.state.isEnabled || core.applier.keyTree.asksForUsers { return answer(reply, nil) }
-            perform(.membership(.change(change, reply)))
-        case .moveLeader(let target, let isAwaited, let reply):
-            perform(.membership(.moveLeader(to: target, while: isAwaited, then: LoopAction.replying(reply))))
+            core.requests.append(.call(.changeMembers(change) { reply($0) }))
         case .downgrade(let action, let reply): perform(.downgrade(DowngradeCall(action: action, reply: reply)))
-        case .timeToLive(let lease, let keys, let caller, let reply):
-            let question = LeaseQuestion(keys ? .keys : .timeToLive, lease)
-            perform(.leases(.query(LeaseCalls.Query(question: question, caller: caller, reply: reply))))
-        case .leases(let caller, let reply): perform(.leases(.list(caller, reply)))
         case .precedents(let index, let reply): answer(reply, core.contests.precedents.since(index))
-        case .checkAttaching(let leases, let caller, let reply):
-            perform(.leases(.checkAttaching(leases, caller, reply)))
-        case .leasesForPeer(let questions, let reply):
-            perform(.renewals(.questions(questions, then: LoopAction.replying(reply))))
-        case .promoteForPeer(let id, let reply):
-            perform(.membership(.promoteHere(id, then: LoopAction.replying(reply))))
         case .reportHistory(let span, let reply): report(span, reply)
         case .offerStore(let request, let reply): answer(reply, offerStore(for: request))
         case .readStoreV2(let request, let reply): perform(.storeV2(.read(request, reply)))
@@ -148,16 +102,11 @@ extension MemberLoop {
         case .watchStoreV2(let request, let reply): perform(.storeV2(.watch(request, reply)))
         case .endWatchStoreV2(let id): perform(.storeV2(.endWatch(id)))
         case .statisticsOfStoreV2(let reply): answer(reply, KeysText.statistics(core.applier.keyTree))
-        case .prepareToStop(let reply):
-            integrity.stopJudging()
-            renewals.clock.stop()
-            core.unfit.insert(core.settings.memberID)
-            perform(.membership(.handOver(reply)))
-        case .diskFailed(let reply): diskFailed { [unowned self] in answer(reply, ()) }
         }
     }
 
-    var overview: MemberOverview { MemberOverview(core, isReady: integrity.isReady) }
+    /// The member now. Its owner shows this to other threads after each turn, so that no question about it waits for the store.
+    package var overview: MemberOverview { MemberOverview(core, isReady: integrity.isReady) }
 
     /// Orders `reply` to be called with `value`.
     func answer<Value>(_ reply: @escaping MemberRequest.Reply<Value>, _ value: Value) {
@@ -165,17 +114,8 @@ extension MemberLoop {
     }
 }
 
-extension MemberCore {
-    /// A header at the store's revision.
-    package var header: ResponseHeader {
-        ResponseHeader(
-            clusterID: applier.cluster.id, memberID: settings.memberID, revision: applier.store.currentRevision,
-            raftTerm: term)
-    }
-}
-
 extension MemberOverview {
-    init(_ core: MemberCore, isReady: Bool) {
+    fileprivate init(_ core: MemberCore, isReady: Bool) {
         let (applier, header) = (core.applier, core.header)
         self.init(
             header: header, cluster: applier.cluster, leader: core.leader, committedIndex: core.committedIndex,
@@ -191,7 +131,7 @@ extension MemberOverview {
 extension DatabaseCopy {
     fileprivate init(_ core: MemberCore) {
         self.init(
-            header: core.header, snapshot: Result { try core.usingStore { try core.applier.backend.snapshot() } },
+            header: core.header, snapshot: Result { try core.applier.backend.snapshot() },
             storageVersion: core.applier.storageVersion)
     }
 }

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdConfiguration
+import EtcdConsensus
 import EtcdMembership
 import EtcdStoreV2
 
@@ -12,9 +13,9 @@ package struct StoreV2Position: Sendable {
     /// The position for a request that is refused before it reaches the log.
     package init() {}
 
-    fileprivate init(_ core: MemberCore) {
-        committedIndex = core.committedIndex
-        term = core.term
+    fileprivate init(_ raft: RaftView) {
+        committedIndex = raft.committedIndex
+        term = raft.term
     }
 }
 
@@ -80,14 +81,14 @@ struct StoreV2Requests {
     var count: Int { held.count }
 
     mutating func take(_ input: Input, _ context: inout LoopContext) {
-        let tree = context.core.applier.keyTree
+        let tree = context.applier.keyTree
         switch input {
         case .read(let request, let reply):
-            if let denial = denial(by: context.core) { return context.conclude(reply, .failure(denial)) }
+            if let denial = denial(by: context.applier) { return context.conclude(reply, .failure(denial)) }
             context.conclude(
                 reply, Result { () throws(StoreV2Error) in try tree.get(request.path, recursive: request.recursive) })
         case .propose(let request, let refusal, let reply):
-            if let denial = denial(by: context.core) { return context.conclude(reply, .failure(denial)) }
+            if let denial = denial(by: context.applier) { return context.conclude(reply, .failure(denial)) }
             if let refusal { return context.conclude(reply, .failure(StoreV2Error(refusal))) }
             askReaders(isNeeded: true, &context)
             held.append((request, reply))
@@ -108,16 +109,16 @@ struct StoreV2Requests {
     }
 
     /// Why nobody may use the keys now, or nil. A v2 request has no user here, so auth of either API refuses all of them.
-    private func denial(by core: MemberCore) -> StoreV2Error? {
-        if core.applier.keyTree.asksForUsers { return .needsV2User }
-        return core.applier.auth.state.isEnabled && !settings.allowsAnonymous ? .needsV3User : nil
+    private func denial(by applier: Applier) -> StoreV2Error? {
+        if applier.keyTree.asksForUsers { return .needsV2User }
+        return applier.auth.state.isEnabled && !settings.allowsAnonymous ? .needsV3User : nil
     }
 
     // MARK: Writes
 
     private mutating func releaseHeld(_ context: inout LoopContext) {
         guard !held.isEmpty, !readers.isWaiting else { return }
-        let refusal = readers.refusal(beside: context.core.otherMembers)
+        let refusal = readers.refusal(beside: context.otherMembers)
         for (request, reply) in exchange(&held, with: []) {
             if let refusal {
                 context.conclude(reply, .failure(refusal))
@@ -130,8 +131,8 @@ struct StoreV2Requests {
     private mutating func askReaders(isNeeded: Bool, _ context: inout LoopContext) {
         // While requests wait, no further query begins that they would wait for.
         guard held.isEmpty else { return }
-        for other in context.core.otherMembers {
-            let since = context.core.peerActiveSince(other.id)
+        for other in context.otherMembers {
+            let since = context.peerActiveSince(other.id)
             guard readers.asks(other.id, connectedSince: since, isNeeded: isNeeded, now: context.now) else { continue }
             context.add(
                 .ask(other, .readsStoreV2, timeout: StoreV2Readers.timeout) { .storeV2(.heard(from: other.id, $0)) })
@@ -149,11 +150,13 @@ struct StoreV2Requests {
 
     /// On the leader, expires the keys whose TTL is over.
     mutating func expireKeys(timeOfDay: () -> Int64, _ context: inout LoopContext) {
-        let core = context.core
-        guard core.isLeader, core.applier.keyTree.hasExpiringNodes else { return }
+        guard context.isLeader, context.applier.keyTree.hasExpiringNodes else { return }
         askReaders(isNeeded: true, &context)
-        guard !readers.isWaiting, readers.refusal(beside: core.otherMembers) == nil else { return }
-        core.expireKeys(at: timeOfDay())
+        guard !readers.isWaiting, readers.refusal(beside: context.otherMembers) == nil else { return }
+        // All members delete the keys that have expired by the leader's time. If this is dropped, the next call repeats it.
+        var request = StoreV2Request(.sync)
+        (request.id, request.time) = (context.nextRequestID(), timeOfDay())
+        context.add(.tellRaft(.proposeAsLeader(request.encoded, term: context.raft.term)))
     }
 
     /// Takes the results of a turn.
@@ -161,7 +164,7 @@ struct StoreV2Requests {
         for case .removed(let id) in membership { readers.forget(id) }
         guard !watchers.isEmpty else { return }
         // A watch from before auth was enabled must see no later change.
-        if denial(by: context.core) != nil { endWatches(&context) }
+        if denial(by: context.applier) != nil { endWatches(&context) }
         notifyWatchers(&context)
     }
 
@@ -183,10 +186,10 @@ struct StoreV2Requests {
         _ request: StoreV2Request, _ reply: @escaping MemberRequest.Reply<StoreV2WatchUpdate>,
         _ context: inout LoopContext
     ) {
-        let (tree, position) = (context.core.applier.keyTree, StoreV2Position(context.core))
+        let (tree, position) = (context.applier.keyTree, StoreV2Position(context.raft))
         do throws(StoreV2Error) {
             guard watchers.count < Self.watchLimit else { throw StoreV2Error(EtcdError.tooManyRequests) }
-            if let denial = denial(by: context.core) { throw denial }
+            if let denial = denial(by: context.applier) { throw denial }
             switch try tree.watch(
                 request.path, recursive: request.recursive, stream: request.stream, since: request.since)
             {
@@ -203,7 +206,7 @@ struct StoreV2Requests {
     }
 
     private mutating func notifyWatchers(_ context: inout LoopContext) {
-        let tree = context.core.applier.keyTree
+        let tree = context.applier.keyTree
         // Notifications of one event come one after the other.
         var last: StoreV2Change?
         for notification in tree.takeNotifications() {
@@ -219,6 +222,6 @@ extension LoopContext {
     fileprivate mutating func conclude(
         _ reply: @escaping StoreV2Requests.Reply, _ result: Result<StoreV2Event, StoreV2Error>
     ) {
-        answer(reply, StoreV2Outcome(result: result, position: StoreV2Position(core)))
+        answer(reply, StoreV2Outcome(result: result, position: StoreV2Position(raft)))
     }
 }

@@ -90,7 +90,7 @@ final class Authority: Sendable {
         return try caller(of: call, in: publisher.latest, isLast: isLast)
     }
 
-    /// The same for a call that the member's thread checks, perhaps after a wait.
+    /// The same for a call that Raft's thread checks, perhaps after a wait.
     func waitingCaller(of call: some Identifiable) throws(EtcdError) -> Caller? {
         guard isEnabled else { return nil }
         let state = publisher.latest

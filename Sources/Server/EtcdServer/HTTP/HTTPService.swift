@@ -125,16 +125,13 @@ final class HTTPService: Sendable {
     }
 
     private func standing(_ call: HTTPCall) {
-        member.ask(.overview { [paths] in Standing($0, paths).answer(call, database: paths.database) })
+        Standing(member.overview, paths).answer(call, database: paths.database)
     }
 
     private func version(_ call: HTTPCall) {
         guard call.request.method == "GET" else { return call.respond(.methodNotAllowed("GET")) }
-        member.ask(
-            .overview {
-                call.respond(
-                    HTTPResponse(status: 200, headers: [("Content-Type", "application/json")], body: $0.versions))
-            })
+        call.respond(
+            HTTPResponse(status: 200, headers: [("Content-Type", "application/json")], body: member.overview.versions))
     }
 
     private func metrics(_ call: HTTPCall) {

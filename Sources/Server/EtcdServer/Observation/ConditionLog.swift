@@ -1,4 +1,5 @@
 import EtcdApplier
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdMembership
 import Logging
@@ -7,10 +8,10 @@ import Logging
 /// etcd's where it has one. Confined to the member's thread.
 final class ConditionLog {
     private var changes: ConditionChanges
-    private let settings: MemberCore.Settings
+    private let settings: MemberSettings
     private let logger: Logger
 
-    init(_ settings: MemberCore.Settings, logger: Logger) {
+    init(_ settings: MemberSettings, logger: Logger) {
         self.settings = settings
         self.logger = logger
         changes = ConditionChanges(memberID: settings.memberID, requestTimeout: settings.requestTimeout)

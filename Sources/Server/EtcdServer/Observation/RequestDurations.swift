@@ -31,7 +31,7 @@ struct KindHistograms {
     }
 }
 
-/// The times of clients' requests from their arrival to their outcome. Confined to the member's thread.
+/// The times of clients' requests from their arrival to their outcome. Confined to Raft's thread.
 ///
 /// Requests of one kind that arrived together and end together are recorded together.
 struct RequestDurations {

@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdDisk
 import EtcdMemberCore
 import EtcdMembership
@@ -8,7 +9,7 @@ import Logging
 import NIOCore
 import NIOPosix
 
-/// Carries out the ``Errand``s of the member's loop: encodes its requests to peers, decodes their responses, and has
+/// Carries out the errands of the member's two loops: encodes their requests to peers, decodes their responses, and has
 /// the store hashed. It makes no decisions and never retries.
 struct ErrandRunner: Sendable {
     let peers: PeerTransport
@@ -27,11 +28,18 @@ struct ErrandRunner: Sendable {
         case .digest(let span): await hashes.digest(of: span).map { .digest($0) } ?? .failed
         case .wholeDigest(let span, let view):
             await hashes.digest(ofWhole: span, in: view).map { .digest($0) } ?? .failed
+        }
+    }
+
+    func run(_ work: ConsensusErrand.Work) async -> ConsensusErrand.Outcome {
+        switch work {
+        case .ask(let leader, let question, let timeout):
+            await ask(leader, question, timeout: .milliseconds(timeout)) ?? .failed
         case .readLog(let read): await run(read)
         }
     }
 
-    private func run(_ read: LogRead) async -> Errand.Outcome {
+    private func run(_ read: LogRead) async -> ConsensusErrand.Outcome {
         do {
             let (entries, end) = try await readers.runIfActive { try read.run(in: walDirectory, on: POSIXDisk()) }
             return .entries(entries, end: end)
@@ -43,7 +51,9 @@ struct ErrandRunner: Sendable {
         }
     }
 
-    private func ask(_ member: Member, _ question: Errand.Question, timeout: TimeAmount) async -> Errand.Outcome? {
+    private func ask(_ member: Member, _ question: ConsensusErrand.Question, timeout: TimeAmount) async
+        -> ConsensusErrand.Outcome?
+    {
         switch question {
         case .lease(let question):
             var request = LeaseInternal.request(question)
@@ -56,14 +66,24 @@ struct ErrandRunner: Sendable {
             request.isRetried = true
             let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
             return response.flatMap { LeaseBatch.outcome($0, of: questions) }
-        case .condition(let query):
-            let request = ConditionRequest.request(query, clusterID: status.clusterID)
-            let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
-            return response.flatMap(ConditionRequest.outcome)
         case .promotion(let id, let token):
             let request = Promotion.request(id, token: token)
             let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
             return response.flatMap(Promotion.result).map { .promotion($0) }
+        case .unfit(let notice):
+            if peers.statuses[member.id]?.speaksOwnProtocol == false { return nil }
+            let request = UnfitRequest.request(notice, clusterID: status.clusterID)
+            _ = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
+            return nil
+        }
+    }
+
+    private func ask(_ member: Member, _ question: Errand.Question, timeout: TimeAmount) async -> Errand.Outcome? {
+        switch question {
+        case .condition(let query):
+            let request = ConditionRequest.request(query, clusterID: status.clusterID)
+            let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
+            return response.flatMap(ConditionRequest.outcome)
         case .hash(let revision): return await hash(of: member, at: revision, timeout: timeout).map { .peerHash($0) }
         case .history(let span):
             let report: HistoryReport? = await RepairProtocol.ask(

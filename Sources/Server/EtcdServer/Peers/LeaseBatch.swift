@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdPeerTransport
 import EtcdWireFormat
@@ -62,7 +63,7 @@ enum LeaseBatch {
     }
 
     /// Nil if the response is of no use.
-    static func outcome(_ response: PeerResponse, of questions: [LeaseQuestion]) -> Errand.Outcome? {
+    static func outcome(_ response: PeerResponse, of questions: [LeaseQuestion]) -> ConsensusErrand.Outcome? {
         if response.status == 404 { return .leases(nil) }
         guard response.status == 200 else { return nil }
         var answers: [LeaseAnswer] = []

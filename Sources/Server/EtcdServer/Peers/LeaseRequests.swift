@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdMembership
 import EtcdMetrics
@@ -31,8 +32,8 @@ extension PeerService {
     }
 
     /// As in etcd, a renewal counts at the leader.
-    private func request(for questions: [LeaseQuestion], _ reply: @escaping MemberRequest.Reply<[LeaseAnswer]>)
-        -> MemberRequest
+    private func request(for questions: [LeaseQuestion], _ reply: @escaping ConsensusRequest.Reply<[LeaseAnswer]>)
+        -> ConsensusRequest
     {
         .leasesForPeer(questions) { [metrics] answers in
             for case .renewed in answers { metrics.leases.renewed.add() }

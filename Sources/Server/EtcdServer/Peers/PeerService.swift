@@ -49,6 +49,7 @@ final class PeerService: Sendable {
         case let path where path.hasPrefix(Promotion.path): promote(call)
         case "/downgrade/enabled": downgradeEnabled(call)
         case ConditionRequest.path: ConditionRequest.answer(call, by: self)
+        case UnfitRequest.path: UnfitRequest.answer(call, by: self)
         default: call.respond(PeerResponse(status: 404, text: "404 page not found\n"))
         }
     }
@@ -64,23 +65,21 @@ final class PeerService: Sendable {
 
     private func version(_ call: PeerCall) {
         if refuseAllBut(["GET", "HEAD"], call) { return }
-        member.ask(
-            .overview { overview in
-                guard let versions = overview.versionsForPeers else {
-                    return call.respond(PeerResponse(status: 503, text: "this member has not joined its cluster yet\n"))
-                }
-                call.respond(
-                    PeerResponse(
-                        status: 200,
-                        headers: [("content-type", "application/json"), ("server", PeerQueries.Versions.ownProduct)],
-                        body: versions))
-            })
+        let overview = member.overview
+        guard let versions = overview.versionsForPeers else {
+            return call.respond(PeerResponse(status: 503, text: "this member has not joined its cluster yet\n"))
+        }
+        call.respond(
+            PeerResponse(
+                status: 200,
+                headers: [("content-type", "application/json"), ("server", PeerQueries.Versions.ownProduct)],
+                body: versions))
     }
 
     /// For `doctor`. As in etcd, the client port is silent until the member is ready, and its store may be the only good one.
     private func standing(_ call: PeerCall) {
         if refuseAllBut(["GET"], call) { return }
-        member.ask(.overview { [paths] in Standing($0, paths).answer(call, database: paths.database) })
+        Standing(member.overview, paths).answer(call, database: paths.database)
     }
 
     /// Answers whether the cluster is being downgraded. New members ask this before they join.
@@ -90,14 +89,12 @@ final class PeerService: Sendable {
         batchers.readLinearizably { [member] view in
             switch view {
             case .success:
-                member.ask(
-                    .overview { overview in
-                        let isEnabled = overview.cluster.downgradeTarget != nil
-                        call.respond(
-                            PeerResponse(
-                                status: 200, headers: headers + [("content-type", "text/plain")],
-                                body: Array("\(isEnabled)".utf8)))
-                    })
+                let overview = member.overview
+                let isEnabled = overview.cluster.downgradeTarget != nil
+                call.respond(
+                    PeerResponse(
+                        status: 200, headers: headers + [("content-type", "text/plain")],
+                        body: Array("\(isEnabled)".utf8)))
             case .failure(let error):
                 call.respond(
                     PeerResponse(status: 500, headers: headers, body: Array("failed linearized read: \(error)\n".utf8)))
@@ -107,16 +104,14 @@ final class PeerService: Sendable {
 
     private func members(_ call: PeerCall) {
         if refuseAllBut(["GET", "HEAD"], call) { return }
-        member.ask(
-            .overview { overview in
-                let cluster = overview.cluster
-                call.respond(
-                    PeerResponse(
-                        status: 200,
-                        headers: [
-                            ("content-type", "application/json"), ("x-etcd-cluster-id", Identity.text(cluster.id)),
-                        ],
-                        body: MemberJSON.encode(cluster.sortedMembers) + Array("\n".utf8)))
-            })
+        let overview = member.overview
+        let cluster = overview.cluster
+        call.respond(
+            PeerResponse(
+                status: 200,
+                headers: [
+                    ("content-type", "application/json"), ("x-etcd-cluster-id", Identity.text(cluster.id)),
+                ],
+                body: MemberJSON.encode(cluster.sortedMembers) + Array("\n".utf8)))
     }
 }

@@ -61,7 +61,7 @@ struct DirectoryRehearsal {
     /// Applies all entries, and returns why a committed one cannot be. etcd writes the commit index only along with later entries, so
     /// the newest ones are nearly always committed too.
     private func replay(_ opened: OpenedMember) throws -> StartError? {
-        let (applier, log) = (opened.core.applier, opened.core.log)
+        let (applier, log) = (opened.core.applier, opened.consensus.log)
         guard log.firstIndex <= log.lastIndex else { return nil }
         applier.leavesOthersUnanswered = true
         for entry in try log.entries(log.firstIndex..<log.lastIndex + 1, maximumSize: .max) {

@@ -1,6 +1,7 @@
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdLineage
 import EtcdMemberCore
 import EtcdMembership
 import EtcdMetrics

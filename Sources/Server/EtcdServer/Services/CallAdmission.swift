@@ -57,7 +57,7 @@ extension RequestBatchers {
     }
 
     /// The same for a call that attaches keys to `leases`, or revokes them. That takes the permission to write all their keys, which
-    /// only the member's thread knows.
+    /// only the lessor knows.
     func admit(
         _ call: UnaryCall, using leases: Set<Int64>, isCurrent: Bool = false, _ body: @escaping @Sendable () -> Void
     ) {

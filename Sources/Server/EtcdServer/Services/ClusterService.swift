@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdMembership
 import EtcdRPC
@@ -96,13 +97,11 @@ final class ClusterService: Sendable {
     }
 
     private func answerList(_ call: UnaryCall) {
-        member.ask(
-            .overview { overview in
-                var response = Etcdserverpb_MemberListResponse()
-                response.header = Self.header(overview.header)
-                response.members = overview.cluster.sortedMembers.map { Etcdserverpb_Member($0) }
-                call.reply(response)
-            })
+        let overview = member.overview
+        var response = Etcdserverpb_MemberListResponse()
+        response.header = Self.header(overview.header)
+        response.members = overview.cluster.sortedMembers.map { Etcdserverpb_Member($0) }
+        call.reply(response)
     }
 
     private func change<Response: SwiftProtobuf.Message & Sendable>(

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
+import EtcdConsensus
 import EtcdLease
 import EtcdMemberCore
 import EtcdRPC

@@ -64,7 +64,7 @@ final class MaintenanceService: Sendable {
 
     private func status(_ call: UnaryCall, _ message: [UInt8]) {
         guard call.accepts(Etcdserverpb_StatusRequest.self, message) else { return }
-        member.ask(.overview { [quota] in call.reply(Self.statusResponse($0, quota: quota)) })
+        call.reply(Self.statusResponse(member.overview, quota: quota))
     }
 
     private static func statusResponse(_ overview: MemberOverview, quota: Int64) -> Etcdserverpb_StatusResponse {
@@ -144,22 +144,20 @@ final class MaintenanceService: Sendable {
         call.answering {
             let request = try Etcdserverpb_HashKVRequest(serializedBytes: message)
             let (hashes, departure) = (self.hashes, Departure(of: call))
-            member.ask(
-                .overview { overview in
-                    let header = overview.header
-                    hashes.hash(at: request.revision, readsFile: true, unless: departure) { result in
-                        switch result {
-                        case .success(let hash):
-                            var response = Etcdserverpb_HashKVResponse()
-                            response.header = Etcdserverpb_ResponseHeader(header)
-                            response.hash = hash.hash
-                            response.compactRevision = hash.compactRevision
-                            response.hashRevision = hash.revision
-                            call.reply(response)
-                        case .failure(let error): call.reply(EtcdError(error))
-                        }
-                    }
-                })
+            let overview = member.overview
+            let header = overview.header
+            hashes.hash(at: request.revision, readsFile: true, unless: departure) { result in
+                switch result {
+                case .success(let hash):
+                    var response = Etcdserverpb_HashKVResponse()
+                    response.header = Etcdserverpb_ResponseHeader(header)
+                    response.hash = hash.hash
+                    response.compactRevision = hash.compactRevision
+                    response.hashRevision = hash.revision
+                    call.reply(response)
+                case .failure(let error): call.reply(EtcdError(error))
+                }
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
+import EtcdConsensus
 import EtcdInvariants
 import EtcdMVCC
 import EtcdMemberCore
@@ -39,7 +40,7 @@ final class RequestBatcher: @unchecked Sendable {
     private(set) var unansweredRenewals = 0
     private var keepAliveStreams: UInt64 = 0
     /// The proposals of this turn so far.
-    private var proposals: [MemberLoop.Proposal] = []
+    private var proposals: [ConsensusLoop.Proposal] = []
     private var proposalsArrival: Int64 = 0
     private var reads: [Read] = []
     private var readsArrival: Int64 = 0
@@ -72,7 +73,7 @@ final class RequestBatcher: @unchecked Sendable {
         if proposals.isEmpty { proposalsArrival = Clock.nanoseconds }
         let ticket = calls.add(WaitingCall(call: call, id: id, span: call.span, then: then, response: response))
         call.onCancel(noteCancellation)
-        proposals.append(MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket))
+        proposals.append(ConsensusLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket))
     }
 
     private func reportCancelledSoon() {
@@ -82,7 +83,8 @@ final class RequestBatcher: @unchecked Sendable {
             let ids = calls.places.compactMap { $0?.call.isCancelled == true ? $0?.id : nil }
             guard !ids.isEmpty else { return }
             flush()
-            needs.member.send(.loop(.proposals(.init(origin: origin, proposals: [], arrival: 0, cancelled: ids))))
+            needs.member.consensus.send(
+                .loop(.proposals(.init(origin: origin, proposals: [], arrival: 0, cancelled: ids))))
         }
     }
 
@@ -117,20 +119,20 @@ final class RequestBatcher: @unchecked Sendable {
     func abandon(_ stream: LeaseKeepAliveStream) {
         eventLoop.execute { [self] in
             flush()
-            needs.member.send(.loop(.keepAliveEnded(stream.id)))
+            needs.member.consensus.send(.loop(.keepAliveEnded(stream.id)))
         }
     }
 
     /// Hands over this turn's requests. The member's turn may run within this call and add more.
     func flush() {
         if !proposals.isEmpty {
-            let batch = MemberLoop.Proposals(origin: origin, proposals: proposals, arrival: proposalsArrival)
+            let batch = ConsensusLoop.Proposals(origin: origin, proposals: proposals, arrival: proposalsArrival)
             proposals = []
             needs.member.visit(with: .loop(.proposals(batch)))
         }
         if !reads.isEmpty {
             let count = reads.count
-            let batch = MemberLoop.Reads(
+            let batch = ConsensusLoop.Reads(
                 origin: origin, ticket: readers.add(reads), count: count, arrival: readsArrival)
             reads = []
             needs.member.visit(with: .loop(.reads(batch)))
@@ -146,7 +148,7 @@ final class RequestBatcher: @unchecked Sendable {
 
     /// Answers calls whose requests became durable and were applied at these times. Any thread.
     /// - Parameter watch: is visited first, so that its events are written together with the responses.
-    func deliver(_ answers: [MemberLoop.Answer], durable: Int64, applied: Int64, visiting watch: WatchThread?) {
+    func deliver(_ answers: [ConsensusLoop.Answer], durable: Int64, applied: Int64, visiting watch: WatchThread?) {
         let start = Clock.nanoseconds
         // The next turn must not find the same room again while these are on their way.
         let bytes = answers.reduce(0) { $0 + ((try? $1.reply.get().count) ?? 0) }
@@ -178,7 +180,7 @@ final class RequestBatcher: @unchecked Sendable {
         }
     }
 
-    private func noteStages(of answer: MemberLoop.Answer, _ waiting: WaitingCall, durable: Int64, applied: Int64) {
+    private func noteStages(of answer: ConsensusLoop.Answer, _ waiting: WaitingCall, durable: Int64, applied: Int64) {
         guard answer.proposed > 0 else { return }
         waiting.span?.note(proposed: answer.proposed, durable: durable, applied: applied)
         guard applied - answer.arrival > needs.slow.callLimit else { return }
@@ -190,7 +192,7 @@ final class RequestBatcher: @unchecked Sendable {
     }
 
     /// Answers reads. Any thread.
-    func deliver(_ reads: MemberLoop.Reads, _ view: Result<StoreView, EtcdError>) {
+    func deliver(_ reads: ConsensusLoop.Reads, _ view: Result<StoreView, EtcdError>) {
         eventLoop.execute { [self] in
             for read in readers.take(reads.ticket) { read(view) }
             if case .failure = view { flush() }

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdBackup
 import EtcdConfiguration
+import EtcdConsensus
 import EtcdCoordination
 import EtcdDataDirectory
 import EtcdDisk
@@ -34,12 +35,12 @@ final class RunningMember: @unchecked Sendable {
     /// The peers' own event loop: those of the clients read the store, and may wait for its file.
     private let peerGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     private let loopDescriptors = DescriptorLoan(reserve: 0, limit: .max)
-    private var standIn: RepeatedTask?
     private let pools: ThreadPools
     private let hashes: HashStore
     private let threads: MemberThreads
-    /// What the member's thread works with.
+    /// What the member's thread works with, and Raft's.
     private let parts: MemberThread.Parts
+    private let raft: ConsensusThread.Parts
     private var auditThread: ServiceThread?
     private let backup: ContinuousBackup?
     /// Sends the spans of traced calls.
@@ -157,8 +158,10 @@ final class RunningMember: @unchecked Sendable {
         let publisher = opened.core.applier.store.publisher
         metrics.show(status, publisher, quota: configuration.quotaBackendBytes)
         QuotaNote.write(configuration.quotaBackendBytes, logger)
+        let loop = MemberLoop(opened.core, configuration, now: Clock.milliseconds)
         threads = MemberThreads(
-            configuration, opened, disk, watchReaders: pools.watchReaders, status: status, metrics: metrics,
+            configuration, opened, loop.overview, disk, watchReaders: pools.watchReaders, status: status,
+            metrics: metrics,
             logger: logger,
             ready: { run.ready.signal() },
             removed: {
@@ -201,13 +204,17 @@ final class RunningMember: @unchecked Sendable {
                 observation: observation, audit: audit))
         (notice, waitingCalls) = (services.notice, services.waiting)
         clients = path.server(for: services, logger: logger)
+        let errands = ErrandRunner(
+            peers: peers, hashes: hashes, readers: pools.readers, walDirectory: opened.paths.wal, status: status,
+            logger: logger)
+        raft = ConsensusThread.Parts(
+            loop: ConsensusLoop(
+                opened.consensus, advancesFirstElection: configuration.advancesFirstElection, now: Clock.milliseconds),
+            log: threads.log, watch: watch, peers: peers, batchers: batchers, publisher: publisher, status: status,
+            leaders: path.leaders, errands: errands, metrics: metrics, storeV2: path.storeV2, logger: logger)
         parts = MemberThread.Parts(
-            loop: MemberLoop(opened.core, configuration, now: Clock.milliseconds), log: threads.log,
-            backend: threads.backend, watch: watch, peers: peers, batchers: batchers, large: large, status: status,
-            leaders: path.leaders, disputes: path.disputes,
-            errands: ErrandRunner(
-                peers: peers, hashes: hashes, readers: pools.readers, walDirectory: opened.paths.wal, status: status,
-                logger: logger),
+            loop: loop, backend: threads.backend, watch: watch, peers: peers, large: large, status: status,
+            disputes: path.disputes, errands: errands,
             hashes: hashes, metrics: metrics, slow: observation.slow,
             askVersions: { [peers] in await PeerQueries(peers, logger: logger).versions(of: $0).map { $0?.server } },
             storeV2: path.storeV2, repairs: repairs,
@@ -216,18 +223,11 @@ final class RunningMember: @unchecked Sendable {
 
     private func startThreads(_ opened: OpenedMember) {
         auditThread = audit?.start()
-        let publisher = opened.core.applier.store.publisher
-        // Nothing here uses them again before that thread has ended.
+        // Nothing here uses them again before their threads have ended.
         nonisolated(unsafe) let parts = parts
+        nonisolated(unsafe) let raft = raft
         threads.start(
-            configuration, opened, parts, fragmentBytes: Server.Configuration(configuration).maximumMessageSize)
-        // Twice in each heartbeat interval, so that no tick is missed by much.
-        let interval = TimeAmount.microseconds(Int64(configuration.heartbeatMilliseconds) * 500)
-        standIn = peerGroup.next().scheduleRepeatedTask(initialDelay: interval, delay: interval) {
-            [member = threads.member] _ in
-            publisher.latest().forgetWhatIsCached()
-            member.standInIfBlocked()
-        }
+            configuration, opened, parts, raft, fragmentBytes: Server.Configuration(configuration).maximumMessageSize)
     }
 
     /// Transfers leadership, stops serving, finishes the calls in flight, and closes the files.
@@ -261,7 +261,6 @@ final class RunningMember: @unchecked Sendable {
         certificates.stop()
         // A former leader may still be passing on the followers' writes.
         await peers.drain(to: parts.status.leader.load(ordering: .relaxed), within: limit)
-        standIn?.cancel()
         await peers.stop()
         hashes.stop()
         threads.stop(isLost: isLost)
@@ -271,7 +270,7 @@ final class RunningMember: @unchecked Sendable {
         parts.loop.core.applier.backend.close()
         await pools.stop()
         await exporter?.stop()
-        await parts.batchers.forgetCalls()
+        await raft.batchers.forgetCalls()
         try? await peerGroup.shutdownGracefully()
         if ownsGroup { try? await group.shutdownGracefully() }
         threads.member.discardEvents()
@@ -297,11 +296,11 @@ final class RunningMember: @unchecked Sendable {
 extension PeerEvents {
     fileprivate init(for member: MemberThread, service: PeerService) {
         self.init(
-            received: { member.visit(forRaft: .received($0)) },
-            unreachable: { member.send(.loop(.unreachable($0))) },
-            gone: { member.send(.loop(.gone($0))) },
-            connected: { member.send(.loop(.connected($0))) },
+            received: { member.visit(with: .received($0)) },
+            unreachable: { member.consensus.send(.loop(.unreachable($0))) },
+            gone: { member.consensus.send(.loop(.gone($0))) },
+            connected: { member.consensus.send(.loop(.connected($0))) },
             snapshotReported: { member.send(.loop(.snapshotReported(to: $0, succeeded: $1))) },
-            removed: { member.send(.loop(.removedByPeers)) }, request: { service.answer($0) })
+            removed: { member.consensus.send(.loop(.removedByPeers)) }, request: { service.answer($0) })
     }
 }

@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdMembership
 import EtcdRPC
@@ -22,26 +23,22 @@ extension StoreV2Service {
 
     func machines(_ call: HTTPCall) {
         if refuseAllBut(["GET", "HEAD"], call) { return }
-        member.ask(
-            .overview { overview in
-                let urls = overview.cluster.sortedMembers.flatMap(\.clientURLs).sorted()
-                call.respond(HTTPResponse(status: 200, text: urls.joined(separator: ", ")))
-            })
+        let overview = member.overview
+        let urls = overview.cluster.sortedMembers.flatMap(\.clientURLs).sorted()
+        call.respond(HTTPResponse(status: 200, text: urls.joined(separator: ", ")))
     }
 
     private func list(_ call: HTTPCall, _ rest: String) {
         guard rest.isEmpty || rest == "leader" else { return refuse(call, 404, "Not found") }
-        member.ask(
-            .overview { [self] overview in
-                let cluster = overview.cluster
-                if rest.isEmpty {
-                    return json(call, 200, MembersText.list(cluster.sortedMembers.map(Self.entry)))
-                }
-                guard let leader = cluster.members[overview.leader] else {
-                    return refuse(call, 503, "During election")
-                }
-                json(call, 200, MembersText.one(Self.entry(leader)))
-            })
+        let overview = member.overview
+        let cluster = overview.cluster
+        if rest.isEmpty {
+            return json(call, 200, MembersText.list(cluster.sortedMembers.map(Self.entry)))
+        }
+        guard let leader = cluster.members[overview.leader] else {
+            return refuse(call, 503, "During election")
+        }
+        json(call, 200, MembersText.one(Self.entry(leader)))
     }
 
     private func add(_ call: HTTPCall) {

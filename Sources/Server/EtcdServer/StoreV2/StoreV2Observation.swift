@@ -3,8 +3,8 @@ import EtcdRaftMessages
 import EtcdStoreV2
 import Synchronization
 
-/// What the statistics and metrics of the v2 API count. The member's thread counts, and any thread reads. There is none
-/// while the API is switched off.
+/// What the statistics and metrics of the v2 API count. The threads of the two loops count, and any thread reads. There is
+/// none while the API is switched off.
 final class StoreV2Observation: Sendable {
     private struct State {
         var messages = MessageStatistics(now: Clock.unixNanoseconds)

@@ -16,17 +16,15 @@ extension StoreV2Service {
 
     func leaderStatistics(_ call: HTTPCall) {
         if refuseAllBut(["GET"], call) { return }
-        member.ask(
-            .overview { [observation] overview in
-                let members = Array(overview.cluster.members.keys)
-                guard let body = observation.followerStatistics(of: overview.header.memberID, members) else {
-                    return call.respond(
-                        HTTPResponse(
-                            status: 403, headers: [("content-type", "application/json")],
-                            body: MembersText.message("not current leader")))
-                }
-                Self.respond(call, body)
-            })
+        let overview = member.overview
+        let members = Array(overview.cluster.members.keys)
+        guard let body = observation.followerStatistics(of: overview.header.memberID, members) else {
+            return call.respond(
+                HTTPResponse(
+                    status: 403, headers: [("content-type", "application/json")],
+                    body: MembersText.message("not current leader")))
+        }
+        Self.respond(call, body)
     }
 
     private static func respond(_ call: HTTPCall, _ body: [UInt8]) {

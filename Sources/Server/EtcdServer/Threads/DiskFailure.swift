@@ -11,7 +11,7 @@ final class DiskFailure: Sendable {
     private let member: MemberThread
     private let logger: Logger
     private let end: MemberEnd
-    /// The timeout for the leadership transfer: the member's thread may be blocked on the same disk.
+    /// The timeout for the leadership transfer, which needs the other members.
     private let transferTimeout: Int64
 
     init(member: MemberThread, electionMilliseconds: Int64, end: MemberEnd, logger: Logger) {

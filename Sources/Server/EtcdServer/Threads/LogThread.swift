@@ -18,25 +18,28 @@ final class LogThread: Sendable {
     private let mailbox = Mailbox<Order>()
     private let logger: Logger
     private let metrics: MemberMetrics
-    private let tell: @Sendable (MemberLoop.Event) -> Void
+    private let appended: @Sendable ([Message]) -> Void
+    private let recorded: @Sendable (Snapshot) -> Void
     private let segmentBegan: @Sendable (WriteAheadLog) -> Void
     private let snapshots: SnapshotDirectory
     private let failed: @Sendable (any Error) -> Void
 
     /// - Parameters:
     ///   - snapshots: where the files of leaders' snapshots go.
-    ///   - tell: gets the appends that are durable, in order, and the snapshots that the log has a record of.
+    ///   - appended: gets the appends that are durable, in order.
+    ///   - recorded: gets the snapshots that the log has a record of.
     ///   - segmentBegan: called when the log starts a new segment, so that the next one can be preallocated.
     ///   - failed: called once when the disk refused a write; nothing is written after that.
     init(
         snapshots: SnapshotDirectory, logger: Logger, metrics: MemberMetrics,
-        tell: @escaping @Sendable (MemberLoop.Event) -> Void,
+        appended: @escaping @Sendable ([Message]) -> Void, recorded: @escaping @Sendable (Snapshot) -> Void,
         segmentBegan: @escaping @Sendable (WriteAheadLog) -> Void, failed: @escaping @Sendable (any Error) -> Void
     ) {
         self.snapshots = snapshots
         self.logger = logger
         self.metrics = metrics
-        self.tell = tell
+        self.appended = appended
+        self.recorded = recorded
         self.segmentBegan = segmentBegan
         self.failed = failed
     }
@@ -97,10 +100,10 @@ final class LogThread: Sendable {
             noteSync(nanoseconds: Clock.nanoseconds - start)
         }
         batch.finish(log)
-        if !batch.appended.isEmpty { tell(.appended(batch.appended)) }
+        if !batch.appended.isEmpty { appended(batch.appended) }
         for record in batch.records {
             try record.write(to: log)
-            tell(.snapshotSaved(record.snapshot))
+            recorded(record.snapshot)
         }
     }
 

@@ -66,13 +66,13 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         pthread_mutex_unlock(mutex)
     }
 
-    /// Takes the elements that are `wanted` out of the queue, for one who stands in for the owner.
-    func take(where wanted: (Element) -> Bool) -> [Element] {
+    /// Wakes the owner for what was left for a visitor that does not come.
+    func wake() {
         pthread_mutex_lock(mutex)
-        defer { pthread_mutex_unlock(mutex) }
-        let taken = elements.filter(wanted)
-        if !taken.isEmpty { elements.removeAll(where: wanted) }
-        return taken
+        let wake = isWaiting && !isVisited && !elements.isEmpty
+        if wake { isWaiting = false }
+        pthread_mutex_unlock(mutex)
+        if wake { pthread_cond_signal(condition) }
     }
 
     /// Takes all that has arrived during a visit if all of it is `wanted`, so that the owner need not be woken for it.

@@ -1,3 +1,4 @@
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdMembership
 import EtcdRepair
@@ -39,27 +40,9 @@ extension MemberThread {
                 metadata: [
                     "compact-revision": .stringConvertible(revision), "took": .string("\(milliseconds)ms"),
                 ])
-        case .lateHeartbeat(let interval, let excess):
-            running.status.lateHeartbeats.add(1, ordering: .relaxed)
-            logger.warning(
-                "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
-                metadata: [
-                    "heartbeat-interval": .string("\(interval)ms"),
-                    "expected-duration": .string("\(2 * interval)ms"), "exceeded-duration": .string("\(excess)ms"),
-                ])
-        // `ConditionLog` gives it as the cause of a lost leader.
-        case .forwardedProposalsExpired(let count):
-            logger.warning(
-                "dropped forwarded proposals that found no room in the log until they timed out",
-                metadata: ["local-member-id": localID, "proposals": .stringConvertible(count)])
-        case .leaderEnded: break
-        case .refusedMembershipChange, .movesLeader, .movedLeader, .noSuccessor, .removed: logCluster(note)
-        case .promotion(nil): running.metrics.server.learnerPromotions.add()
-        case .promotion(let failure?): running.metrics.server.failedLearnerPromotions[failure.clientError.message].add()
         case .integrity(let note): log(note)
         case .ruled(let ruling): log(ruling)
         case .lostEntries(let index): logLoss(through: index)
-        case .disk(let notice, let hasFailed): log(notice, hasFailed: hasFailed)
         case .givesUp(let reason):
             logger.error(
                 "\(reason.what); giving up leadership before stopping", metadata: ["error": .string("\(reason.error)")])
@@ -157,58 +140,6 @@ extension MemberThread {
             logger.info(
                 "sending the store to a damaged member, since a majority has the same",
                 metadata: ["remote-peer-id": .string(Identity.text(member))])
-        }
-    }
-
-    private func logCluster(_ note: MemberNote) {
-        switch note {
-        case .refusedMembershipChange(let refusal):
-            logger.warning(
-                "rejecting a membership change",
-                metadata: ["local-member-id": localID, "error": .string("\(refusal)")])
-        case .movesLeader(let from, let to):
-            logger.info("leadership transfer starting", metadata: transfer(from, to))
-        case .movedLeader(let from, let to, nil):
-            logger.info("leadership transfer finished", metadata: transfer(from, to))
-        case .movedLeader(let from, let to, let error?):
-            var fields = transfer(from, to)
-            fields["error"] = .string(error.message)
-            logger.warning("leadership transfer failed", metadata: fields)
-        case .noSuccessor:
-            logger.warning(
-                "leadership transfer failed",
-                metadata: ["local-member-id": localID, "error": "etcdserver: unhealthy cluster"])
-        case .removed:
-            logger.warning(
-                "server error", metadata: ["error": "the member has been permanently removed from the cluster"])
-            logger.warning(
-                "data-dir used by this member must be removed", metadata: ["advice": .string(Advice.removed)])
-        default: return
-        }
-    }
-
-    private func transfer(_ from: UInt64, _ to: UInt64) -> Logger.Metadata {
-        [
-            "local-member-id": localID, "current-leader-member-id": .string(Identity.text(from)),
-            "transferee-member-id": .string(Identity.text(to)),
-        ]
-    }
-
-    private func log(_ notice: DiskNotice, hasFailed: Bool) {
-        let reason = hasFailed ? "its disk has failed" : "the disk of the database is stalled"
-        switch notice {
-        case .stalled(let milliseconds):
-            logger.warning(
-                "the disk of the write-ahead log is stalled",
-                metadata: ["local-member-id": localID, "waited": .string("\(milliseconds)ms")])
-        case .handingOver(let target), .handingOverForDatabase(let target):
-            logger.warning(
-                "handing over leadership since \(reason)",
-                metadata: ["local-member-id": localID, "transferee-member-id": .string(Identity.text(target))])
-        case .resigned: logger.warning("gave up leadership since \(reason)", metadata: ["local-member-id": localID])
-        case .answering:
-            logger.info(
-                "the disk of the write-ahead log has recovered", metadata: ["local-member-id": localID])
         }
     }
 

@@ -9,9 +9,6 @@ import EtcdMetrics
 final class MemberObservation {
     private let metrics: MemberMetrics
     private let localID: String
-    private var durations: RequestDurations
-    /// The requests that were proposed together and are answered in a row.
-    private var group: (arrival: Int64, proposed: Int64, count: Int) = (0, 0, 0)
     /// What the metrics show.
     private var alarms: [Alarm] = []
     private var droppedChanges = 0
@@ -19,37 +16,7 @@ final class MemberObservation {
     init(_ metrics: MemberMetrics, memberID: UInt64) {
         self.metrics = metrics
         localID = Identity.text(memberID)
-        durations = RequestDurations(metrics.server)
     }
-
-    // MARK: Requests
-
-    /// Notes where the time of answered requests went, which were durable and applied at these times.
-    func note(_ answers: [MemberLoop.Answer], durable: Int64, applied: Int64) {
-        for answer in answers {
-            durations.note(answer.kind, succeeded: answer.succeeded, from: answer.arrival, to: applied)
-            if answer.proposed == group.proposed && answer.arrival == group.arrival {
-                group.count += 1
-            } else {
-                noteGroup(durable: durable, applied: applied)
-                group = (answer.arrival, answer.proposed, 1)
-            }
-        }
-        noteGroup(durable: durable, applied: applied)
-    }
-
-    func flush(applied: Int64) { durations.flush(to: applied) }
-
-    private func noteGroup(durable: Int64, applied: Int64) {
-        if group.count > 0 && group.proposed > 0 {
-            metrics.stages.queue.observe(nanoseconds: group.proposed - group.arrival, times: group.count)
-            metrics.stages.sync.observe(nanoseconds: max(0, durable - group.proposed), times: group.count)
-            metrics.stages.apply.observe(nanoseconds: applied - durable, times: group.count)
-        }
-        group = (0, 0, 0)
-    }
-
-    // MARK: The state machine
 
     /// Notes what a turn has applied.
     func note(_ output: MemberCore.Output, _ applier: Applier) {
@@ -106,11 +73,5 @@ extension MemberThread {
     func noteCompaction(milliseconds: Int64) {
         running.metrics.store.compactions.observe(Double(milliseconds))
         running.metrics.store.lastCompaction.set(Int(Clock.unixMilliseconds / 1000))
-    }
-}
-
-extension MemberLoop.Answer {
-    fileprivate var succeeded: Bool {
-        if case .success = reply { true } else { false }
     }
 }

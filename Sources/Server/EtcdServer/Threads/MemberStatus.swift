@@ -1,9 +1,10 @@
 import EtcdApplier
+import EtcdConsensus
 import EtcdMemberCore
 import EtcdMembership
 import Synchronization
 
-/// Values that the member's thread keeps current, so that other threads can read them without asking it.
+/// Values that the threads of the member's two loops keep current, so that others can read them without asking.
 final class MemberStatus: Sendable {
     let memberID: UInt64
     let clusterID: UInt64
@@ -62,6 +63,6 @@ final class MemberStatus: Sendable {
 
     /// A new id for a client's request.
     func nextRequestID() -> UInt64 {
-        lastRequestID.wrappingAdd(RequestIDs.stride, ordering: .relaxed).newValue
+        lastRequestID.wrappingAdd(RequestIDs.Series.clients.stride, ordering: .relaxed).newValue
     }
 }

@@ -8,8 +8,8 @@ import EtcdThreads
 import EtcdWatch
 import Logging
 
-/// The threads of a member, each of which owns something: the member's thread its ``MemberLoop``, the log's the
-/// write-ahead log, the backend's the database file, and the watchers' the watches. Begin with ``MemberThread``.
+/// The threads of a member, each of which owns something: Raft's thread its ``ConsensusLoop``, the member's its ``MemberLoop``, the
+/// log's the write-ahead log, the backend's the database file, and the watchers' the watches. Begin with ``MemberThread``.
 final class MemberThreads {
     let member: MemberThread
     let log: LogThread
@@ -17,7 +17,7 @@ final class MemberThreads {
     let watch: WatchThread
     private let disk: GradualRemoval
     private let warming = CacheWarming()
-    private var memberThread: ServiceThread?
+    private var loops: (member: ServiceThread, consensus: ServiceThread)?
     private var others: [ServiceThread] = []
 
     /// - Parameters:
@@ -25,12 +25,15 @@ final class MemberThreads {
     ///   - removed: called once when the member was removed from the cluster and is to stop.
     ///   - end: receives the reason why the member cannot continue.
     init(
-        _ configuration: MemberConfiguration, _ opened: OpenedMember, _ disk: GradualRemoval, watchReaders: JobQueue,
+        _ configuration: MemberConfiguration, _ opened: OpenedMember, _ overview: MemberOverview,
+        _ disk: GradualRemoval, watchReaders: JobQueue,
         status: MemberStatus,
         metrics: MemberMetrics,
         logger: Logger, ready: @escaping @Sendable () -> Void, removed: @escaping @Sendable () -> Void, end: MemberEnd
     ) {
-        let member = MemberThread(ready: ready, removed: removed, end: end)
+        let member = MemberThread(
+            overview, status: status, publisher: opened.core.applier.store.publisher, ready: ready, removed: removed,
+            end: end)
         let failure = DiskFailure(
             member: member, electionMilliseconds: Int64(configuration.electionMilliseconds), end: end,
             logger: logger)
@@ -41,7 +44,9 @@ final class MemberThreads {
         self.member = member
         self.backend = backend
         log = LogThread(
-            snapshots: opened.snapshots, logger: logger, metrics: metrics, tell: { member.visit(forRaft: .loop($0)) },
+            snapshots: opened.snapshots, logger: logger, metrics: metrics,
+            appended: { member.visit(with: .loop(.appended($0))) },
+            recorded: { member.send(.loop(.snapshotSaved($0))) },
             segmentBegan: { backend.send(.prepareSegment($0)) },
             failed: { failure.stop("failed to write the write-ahead log", $0) })
         watch = WatchThread(
@@ -51,7 +56,7 @@ final class MemberThreads {
 
     func start(
         _ configuration: MemberConfiguration, _ opened: OpenedMember, _ parts: sending MemberThread.Parts,
-        fragmentBytes: Int
+        _ raft: sending ConsensusThread.Parts, fragmentBytes: Int
     ) {
         let work = BackendWork(
             disk: disk, walDirectory: opened.paths.wal,
@@ -70,14 +75,16 @@ final class MemberThreads {
             watch.start(options, progressEvery: configuration.watchProgressMilliseconds),
         ]
         warming.start(opened.core.applier.backend.path)
-        memberThread = member.start(parts)
+        loops = (member.start(parts), member.consensus.start(raft))
     }
 
-    /// Ends the member's thread first: the others carry out what it has ordered. One that cannot continue does nothing
+    /// Ends the threads of the two loops first: the others carry out what they have ordered. One that cannot continue does nothing
     /// more, and leaves what was in progress.
     func stop(isLost: Bool = false) {
         member.send(isLost ? .abandon : .stop)
-        memberThread?.join()
+        loops?.member.join()
+        member.consensus.send(isLost ? .abandon : .stop)
+        loops?.consensus.join()
         warming.stop()
         watch.send(.stop)
         log.stop()
