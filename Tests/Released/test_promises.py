@@ -79,6 +79,8 @@ def test_what_counts_as_a_break(old: str, new: str, broken: str | None) -> None:
     ("Sources/High/Upper/A.swift", "import Tool", "High must not import Tool from Tools"),
     ("Sources/High/Upper/A.swift", "@inlinable public private(set) static var a = 1", "Upper is outside the promised API"),
     ("Tools/Tool/A.swift", "open class A {}", "Tool is outside the promised API"),
+    ("Sources/High/EtcdConsensus/A.swift", "import Lower", ""),
+    ("Sources/High/EtcdConsensus/A.swift", "import Upper", "Upper/B.swift:1: EtcdConsensus must not reach EtcdMVCC"),
     ("Sources/High/Up/A.swift", "", "does not name Up"),
     ("Sources/Middle/Between/A.swift", "", "no group Middle"),
     ("Tests/Released/promised-modules.txt", "", "lacks the product Lower"),
@@ -86,7 +88,8 @@ def test_what_counts_as_a_break(old: str, new: str, broken: str | None) -> None:
 def test_the_check_of_the_tree(tmp_path: Path, path: str, text: str, told: str) -> None:
     files = {
         "Package.swift": 'let a = group(\n"Low", [])\nlet b = group("High", [])\n.library(name: "Lower", targets: [])',
-        "docs/architecture.md": "`Lower`, `Upper`", "Tests/Released/promised-modules.txt": "Lower",
+        "docs/architecture.md": "`Lower`, `Upper`, `EtcdConsensus`", "Tests/Released/promised-modules.txt": "Lower",
+        "Sources/High/Upper/B.swift": "import EtcdMVCC",
         "Sources/Low/Lower/A.swift": "", "Sources/High/Upper/A.swift": "", "Tools/Tool/A.swift": "import Upper", path: text}
     for name, content in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)

@@ -210,7 +210,7 @@ final class MemberProcess {
 
     /// Calls `confirmed` once this member has applied all that was committed before.
     func confirmRead(_ confirmed: @escaping (EtcdError?) -> Void) {
-        if core.readsAtOnce { return confirmed(nil) }
+        if consensus.readsAtOnce { return confirmed(nil) }
         let ticket = nextTicket()
         reads[ticket] = confirmed
         tellRaft(.reads(.init(origin: 0, ticket: ticket, count: 1, arrival: 0)))

@@ -140,6 +140,11 @@ package final class Consensus {
     /// Whether an entry of the current term has been applied, so that the state is at least as new as the start of the term.
     package var hasAppliedInTerm: Bool { applied.term == term }
     var isOnlyVoter: Bool { start.isOnlyVoter(settings.memberID, of: confState, at: appliedIndex) }
+    /// Whether a linearizable read may take the published view without asking. That is so for the only member of a cluster once it
+    /// has applied all that is committed: nobody can learn of a write before that view has it. A learner could, so it counts.
+    package var readsAtOnce: Bool {
+        confState.hasOnly(settings.memberID) && isLeader && hasAppliedInTerm && appliedIndex == committedIndex
+    }
     /// Whether a leadership transfer began the current term.
     package var isTransferTerm: Bool { transferTerm == term }
     /// Whether entries are on their way to this member's disk.

@@ -14,11 +14,13 @@ extension MemberCore {
         followCompaction(now: now)
         guard budget > 0, !committed.isEmpty, applier.obstacle == nil, !contests.holdsBackEntries else { return }
         applier.beginObserving()
+        var now = now
         while budget > 0, !waitsForCommit, !waitsForCompaction, let entry = committed.first,
             apply(misreading?(entry) ?? entry, logged: entry, now: now, &budget)
         {
             // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
             applier.mayWaitForDisk = false
+            if isLeader, let readClock { now = readClock() }
             applyAllowance?.bytes -= entry.data.count
             // A deletion or a put with `ignore_value` stores far more than its entry has.
             let bytes = max(entry.data.count, exchange(&storedByEntry, with: 0))

@@ -47,6 +47,8 @@ package final class MemberCore {
     package var load = LoadLedger()
     /// About how many keys one call of ``process(now:)`` changes before it leaves the rest to the next.
     package var workPerTurn = MemberCore.usualWorkPerTurn
+    /// Tells the time within a turn. An entry may wait long for the file, and the leases that later ones start must not lose that time.
+    package var readClock: (() -> Int64)?
     /// False during a turn whose thread has other work, and must not wait for the file. Such a turn leaves that work to the next.
     package var mayUseStore = true
     var output = Output()
@@ -161,9 +163,6 @@ package final class MemberCore {
     package var isOnlyVoter: Bool { start.isOnlyVoter(settings.memberID, of: confState, at: appliedIndex) }
     /// The only member has no followers that would need old entries.
     package var isOnlyMember: Bool { confState.hasOnly(settings.memberID) }
-    /// Whether a linearizable read may take the published view without asking. That is so for the only member of a cluster once it
-    /// has applied all that is committed: nobody can learn of a write before that view has it. A learner could, so it counts.
-    package var readsAtOnce: Bool { isOnlyMember && isLeader && hasAppliedInTerm && appliedIndex == committedIndex }
 
     /// A header at the store's revision.
     package var header: ResponseHeader {

@@ -103,31 +103,31 @@ import Testing
 
     @Test func theOnlyMemberReadsAtOnceWhileNobodyCanKnowMore() throws {
         let member = try member()
-        #expect(member.core.readsAtOnce)
+        #expect(member.consensus.readsAtOnce)
         member.put("a", "1")
         try member.settle()
         var random = SplitMix64(seed: 3)
         member.crash(random: &random)
         try member.reopen()
         member.turn()
-        #expect(!member.core.readsAtOnce, "nothing is known yet of what was committed")
+        #expect(!member.consensus.readsAtOnce, "nothing is known yet of what was committed")
         try member.elect()
-        #expect(member.core.readsAtOnce)
+        #expect(member.consensus.readsAtOnce)
 
         member.core.workPerTurn = 1
         for number in 0..<10 { member.put("b\(number)", "1") }
         member.turn()
-        #expect(member.core.readsAtOnce, "what is not on the disk is not committed")
+        #expect(member.consensus.readsAtOnce, "what is not on the disk is not committed")
         try member.writeLog()
         try member.synchronizeLog()
         member.turn()
-        #expect(member.core.hasMoreToApply && !member.core.readsAtOnce)
+        #expect(member.core.hasMoreToApply && !member.consensus.readsAtOnce)
         while member.core.hasMoreToApply { member.turn() }
-        #expect(member.core.readsAtOnce)
+        #expect(member.consensus.readsAtOnce)
 
         _ = try member.add("http://127.0.0.1:9", isLearner: true)
         try member.settle()
-        #expect(!member.core.readsAtOnce, "a learner may apply an entry first")
+        #expect(!member.consensus.readsAtOnce, "a learner may apply an entry first")
     }
 
     @Test func proposalsWaitForALeader() throws {

@@ -197,6 +197,15 @@ final class SimulatedMember {
         if loop.compactIfDue() { loop.compactionStepped(until: now) }
     }
 
+    /// A turn of the state machine's loop alone, whose report the test passes on when it likes.
+    func applyWithoutReporting() -> AppliedReport {
+        loop.wake(at: now)
+        takeReports()
+        _ = loop.advance()
+        note(loop.settle().applied)
+        return loop.takeReport()
+    }
+
     private func takeReports() {
         for report in exchange(&reports, with: []) { loop.take(.raft(report)) }
     }

@@ -148,10 +148,11 @@ import Testing
 
     /// Raft's side may look at the lessor while the other thread is deleting the keys.
     @Test func nobodyIsToldTheKeysOfALeaseHalfwayThroughAnEntry() throws {
-        let (trio, leader, _) = try cluster()
+        let leader = try SimulatedMember()
+        try leader.elect()
         leader.propose(.leaseGrant, Requests.grant(7, ttl: 60))
         for key in 0..<10 { leader.put("k\(key)", "1", lease: 7) }
-        try trio.settle()
+        try leader.settle()
         let told = Mutex<[Int]>([])
         leader.raftLoop.take(
             request: .timeToLive(lease: 7, keys: true, caller: nil) { result in
@@ -159,11 +160,51 @@ import Testing
             })
         let lessor = leader.core.applier.lessor
         for key in 0..<4 { lessor.detach(key: Array("k\(key)".utf8), from: 7) }
-        try trio.tick()
+        for _ in 0..<3 { leader.turn() }
         #expect(told.withLock { $0.isEmpty })
         leader.propose(.deleteRange, Requests.delete("k", end: "l"))
-        for _ in 0..<2 { try trio.tick() }
+        try leader.settle()
         #expect(told.withLock { $0 } == [0])
+    }
+
+    /// The put takes four seconds, before the grant or after it. The holder renews as soon as it has its lease.
+    @Test(arguments: [true, false]) func aLeaseLosesNoTimeToAnotherEntry(putComesFirst: Bool) throws {
+        let (trio, leader, _) = try cluster()
+        let start = leader.now
+        leader.waitsForFile = true
+        leader.propose(.leaseGrant, Requests.grant(6, ttl: 60))
+        if putComesFirst { leader.put("a", "1") }
+        leader.propose(.leaseGrant, Requests.grant(7, ttl: 3))
+        try trio.settle()
+        // The turn begins now, and reports when the put is done.
+        var clock = start
+        leader.core.readClock = { clock }
+        leader.core.misreading = { entry in
+            if entry.data.withUnsafeBytes({ try? RaftRequestView($0).kind }) == .put { clock += 4_000 }
+            return entry
+        }
+        let report = leader.applyWithoutReporting()
+        for _ in 0..<40 { try trio.tick() }
+        leader.take(.applied(report))
+        leader.waitsForFile = false
+        for _ in 0..<(putComesFirst ? 20 : 2) { try trio.tick() }
+        leader.take(renewal(7))
+        try trio.settle()
+        #expect(leader.renewals.map { "\($0.outcome)" } == ["renewed(ttl: 3)"])
+    }
+
+    /// The state machine may be applying the entry, and its lessor show that already.
+    @Test func aLoneMembersReadsWaitFromTheCommitOfAnEntryOn() throws {
+        let member = try SimulatedMember()
+        try member.elect()
+        member.waitsForFile = true
+        #expect(member.consensus.readsAtOnce)
+        member.put("a", "1")
+        try member.settle()
+        #expect(!member.consensus.readsAtOnce)
+        member.waitsForFile = false
+        try member.settle()
+        #expect(member.consensus.readsAtOnce)
     }
 
     /// The requests that a turn applies which must not read the file; "leased" has a lease.

@@ -6,7 +6,7 @@ struct LeaseClock {
     private var lastTurn: Int64
     /// When the member recently stopped running, and until when renewals may still arrive that were sent meanwhile.
     private var pauses: [(start: Int64, heardUntil: Int64)] = []
-    private var isCutOff = false
+    private var missesRenewals = false
     private var stoppedAt = Int64.max
     /// How many batches of renewals wait for their confirmation, by their arrival.
     private var unconfirmed: [Int64: Int] = [:]
@@ -26,11 +26,12 @@ struct LeaseClock {
         lastTurn = now
     }
 
-    /// To be called in each tick. While no quorum is heard, neither are the renewals that followers forward, so it counts as a pause.
-    mutating func note(isCutOff: Bool) {
-        let wasCutOff = exchange(&self.isCutOff, with: isCutOff)
-        guard isCutOff else { return }
-        if !wasCutOff || pauses.isEmpty { pauses.append((lastTurn, 0)) }
+    /// To be called in each tick. The time in which the member may miss renewals counts as a pause: while no quorum is heard, neither are
+    /// the renewals that followers forward.
+    mutating func note(missesRenewals: Bool) {
+        let hasMissed = exchange(&self.missesRenewals, with: missesRenewals)
+        guard missesRenewals else { return }
+        if !hasMissed || pauses.isEmpty { pauses.append((lastTurn, 0)) }
         pauses[pauses.count - 1].heardUntil = lastTurn + grace
     }
 

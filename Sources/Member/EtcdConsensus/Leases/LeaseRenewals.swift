@@ -130,8 +130,12 @@ struct LeaseRenewals {
             calls[call]?.then = nil
             return context.add(then(open.answers))
         }
+        Self.confirm(call, queries, &context)
+    }
+
+    private static func confirm(_ call: UInt64, _ positions: [Int], _ context: inout ConsensusContext) {
         context.add(
-            .read(deadline: context.requestDeadline) { .renewals(.confirmed(call: call, positions: queries, $0)) })
+            .read(deadline: context.requestDeadline) { .renewals(.confirmed(call: call, positions: positions, $0)) })
     }
 
     private mutating func report(_ call: UInt64, _ position: Int, _ context: inout ConsensusContext) {
@@ -145,7 +149,8 @@ struct LeaseRenewals {
             let count = lessor.keyCount(of: question.lease)
             if context.postpones(keys: count, of: question.lease, in: .calls, again) { return }
             keys = lessor.keysBetweenEntries(of: question.lease)
-            if keys == nil { return context.add(.pause(milliseconds: 1, then: again)) }
+            // An entry is half applied, and another read waits until it is done.
+            if keys == nil { return Self.confirm(call, [position], &context) }
         }
         guard context.core.isLeader, context.core.hasAppliedInTerm, !context.isStopping else {
             return answer(call, position, .notPrimary, &context)

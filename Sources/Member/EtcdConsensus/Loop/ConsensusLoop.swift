@@ -49,6 +49,8 @@ package final class ConsensusLoop {
     var isTellingUnfit = false
     /// Who waits until this member, whose disk has failed, no longer leads.
     var afterHandover: [ConsensusRequest.Reply<Void>] = []
+    /// When the state machine's loop last reported, which it does in every heartbeat interval.
+    var storeHeardAt: Int64
     /// What the state machine's loop was last told; nil before the first report.
     private var reported: RaftView?
     /// Whether Raft was asked for something late in the last turn, so that another is due at once.
@@ -62,6 +64,7 @@ package final class ConsensusLoop {
         self.now = now
         self.pace = pace
         due = (now, now)
+        storeHeardAt = now
         firstElection = FirstElection(mayBeAdvanced: advancesFirstElection, startedAt: now)
         let (heartbeat, election) = (core.settings.heartbeatMilliseconds, core.settings.electionMilliseconds)
         leaderAbsence = LeaderAbsence(electionMilliseconds: election)
@@ -234,7 +237,9 @@ package final class ConsensusLoop {
         }
         renewals.rounds.begin(core, now: now)
         core.tick()
-        renewals.clock.note(isCutOff: renewals.rounds.isCutOff(core, now: now))
+        // A state machine that waits for its file may hold back the response to a grant, or a thread that reads renewals.
+        let storeIsSilent = now - storeHeardAt > 2 * interval
+        renewals.clock.note(missesRenewals: storeIsSilent || renewals.rounds.isCutOff(core, now: now))
         advanceFirstElection()
         tellIfUnfit()
         requests.noteLoad(core)

@@ -148,6 +148,7 @@ package struct AppliedChange: Sendable {
 extension ConsensusLoop {
     /// The same as the event ``Event/applied(_:)``.
     package func take(_ report: consuming AppliedReport) {
+        storeHeardAt = now
         let isNewTerm = report.state.term != core.applied.term
         swap(&core.applied, &report.state)
         core.unapplied.remove(through: core.appliedIndex)

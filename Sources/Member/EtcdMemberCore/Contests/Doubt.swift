@@ -122,12 +122,8 @@ extension MemberLoop {
         var answers: [RequestOutcome] = []
         for outcome in output.outcomes.map(RequestOutcome.init) {
             let isOwn = Applier.mayHaveAssigned(outcome.id, member: core.settings.memberID)
-            if isOwn, RequestIDs.Series.clients.contains(outcome.id) {
-                answers.append(outcome)
-                unreported.withoutTimeout.append(outcome.id)
-            } else {
-                unreported.outcomes.append(outcome)
-            }
+            let isClients = isOwn && RequestIDs.Series.clients.contains(outcome.id)
+            if isClients { answers.append(outcome) } else { unreported.outcomes.append(outcome) }
         }
         let store = core.applier.store.publisher.latest()
         if core.doubt.hold(answers, at: store.currentRevision) {

@@ -144,6 +144,7 @@ final class ConsensusThread: @unchecked Sendable {
             if let message = loop.lastAppend() { running.log.send(.append(message)) }
             break
         }
+        running.status.readsAtOnce.store(false, ordering: .sequentiallyConsistent)
         answer(loop.finish(), running, since: Clock.nanoseconds)
         // They refer to this object. The process may go on, and must not keep the log.
         parts = nil
@@ -190,6 +191,8 @@ final class ConsensusThread: @unchecked Sendable {
 
     private func updateStatus(_ orders: borrowing ConsensusLoop.Orders, _ parts: borrowing Parts) {
         let (status, core) = (parts.status, parts.loop.core)
+        // Before the state machine hears of committed entries, and so before anybody can see what they change.
+        status.readsAtOnce.store(core.readsAtOnce, ordering: .sequentiallyConsistent)
         status.term.store(core.term, ordering: .relaxed)
         status.committedIndex.store(core.committedIndex, ordering: .relaxed)
         status.pendingProposals.store(parts.loop.waitingRequests, ordering: .relaxed)

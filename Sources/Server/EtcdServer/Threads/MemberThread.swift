@@ -63,6 +63,8 @@ final class MemberThread: @unchecked Sendable {
 
     // Everything below belongs to the running thread or, while it sleeps, to its visitor.
     private var parts: Parts?
+    /// Whether the turns have begun and not ended.
+    private var isOpen = false
     /// Whether the member cannot continue.
     private var isLost = false
     /// The loop's deadline after the last turn.
@@ -136,6 +138,11 @@ final class MemberThread: @unchecked Sendable {
     private func visit() -> Bool {
         var events: [Event] = []
         guard mailbox.visit(taking: &events) else { return false }
+        // The thread also sleeps while it awaits its last commit. Reports are dropped by then, so no later one may be applied.
+        guard isOpen else {
+            mailbox.leave(dueAt: .max)
+            return false
+        }
         let (start, core) = (wake(), core)
         core.workPerTurn = Self.workPerVisit
         core.mayUseStore = core.isOnlyMember
@@ -191,12 +198,13 @@ final class MemberThread: @unchecked Sendable {
             peers.statuses.values.contains { $0.speaksOwnProtocol != true }
         }
         core.load = running.metrics.load
+        core.readClock = { Clock.milliseconds }
         loop.timeOfDay = { Clock.unixNanoseconds }
         connectToMembers()
         observation.noteKnownPeers(core.applier.cluster)
         var events: [Event] = []
         var goesOn = true
-        dueAt = loop.deadline
+        (isOpen, dueAt) = (true, loop.deadline)
         while goesOn {
             mailbox.receive(into: &events, until: dueAt)
             if isLost { break }
@@ -205,7 +213,7 @@ final class MemberThread: @unchecked Sendable {
             if goesOn { turn(since: start, isVisit: false) }
             if isLost { break }
         }
-        running.status.readsAtOnce.store(false, ordering: .sequentiallyConsistent)
+        isOpen = false
         if !isLost { waitForCommit() }
         finish()
         // They refer to this object. The process may go on, and must not keep the store.
@@ -236,8 +244,6 @@ final class MemberThread: @unchecked Sendable {
         let core = loop.core
         core.applier.responseRoom = running.large.inlineRoom
         let dispatch = loop.advance()
-        // Before any result of this turn becomes visible.
-        status.readsAtOnce.store(dispatch.end == nil && core.readsAtOnce, ordering: .sequentiallyConsistent)
         for (message, database) in dispatch.snapshots { running.peers.sendSnapshot(message, database) }
         if let end = dispatch.end { return lose(end) }
         settle(turnStart: start)
