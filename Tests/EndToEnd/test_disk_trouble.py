@@ -9,6 +9,7 @@ import http.client
 import json
 import os
 import signal
+import socket
 import struct
 import subprocess
 import threading
@@ -459,3 +460,39 @@ def test_a_file_system_that_reports_no_size_is_not_full(trouble):
     client = Client(cluster.members[0].endpoint)
     assert not isinstance(client.call("Maintenance.Defragment"), Failure)
     client.close()
+
+
+@pytest.mark.soak
+def test_a_member_stops_cleanly_while_its_log_finishes_writes_during_its_last_commit(directory):
+    """Raft goes on until the state machine has ended, and hands it a change of members and then a put."""
+    if os.geteuid() != 0:
+        pytest.skip("only root mounts file systems")
+    with contextlib.ExitStack() as stack:
+        data, wal = (
+            stack.enter_context(contextlib.closing(Mount(directory / name).image(directory / f"{name}.image", 400)))
+            for name in ("data", "wal"))
+        cluster = Cluster(directory / "cluster", [OURS] * 3)
+        for cleanup in (cluster.close, data.thaw, wal.thaw):
+            stack.callback(cleanup)
+        leader, other, slow = cluster.members
+        slow.data_dir, slow.options["wal-dir"] = data.path / "data", str(wal.path / "wal")
+        cluster.start().move_leader(leader)
+        data.freeze()
+        cluster.wait_applied(leader.put("a", "waits for its commit").header.revision)
+        wal.freeze()
+        leader.call("Cluster.MemberUpdate", ID=other.id, peerURLs=[other.peer_url])
+        leader.put("a", "the last value")
+        last = leader.ask("Maintenance.Status").raftIndex
+        wait_until(lambda: slow.ask("Maintenance.Status").raftIndex >= last, "word of the commit")
+        wait_until(lambda: "write-ahead log is stalled" in slow.log(), "the log to stall")
+        slow.process.terminate()
+        wait_until(lambda: not listens(slow.peer_url), "the member to leave its peers")
+        wal.thaw()
+        wait_until(lambda: any(b"the last value" in path.read_bytes() for path in wal.path.glob("wal/*.wal")), "the last write")
+        data.thaw()
+        assert slow.process.wait(60) in (0, -signal.SIGTERM), slow.log()
+
+
+def listens(url: str) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", int(url.rsplit(":", 1)[1]))) == 0

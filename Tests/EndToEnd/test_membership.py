@@ -7,7 +7,7 @@ import signal
 
 import pytest
 from harness.api import Client, Failure
-from harness.cluster import GO, OURS, Cluster, ClusterMember
+from harness.cluster import GO, OURS, OWN_PROTOCOL, Cluster, ClusterMember
 from harness.etcdctl import Session
 from harness.load import Load
 from harness.ports import free_port
@@ -400,3 +400,24 @@ def test_promotion_over_the_peer_port(cluster_with):
     wait_answers(learner)
     wait_until(lambda: request("POST", f"/members/promote/{identity}")[0] == 200, "the promotion", interval=0.1)
     assert not any(found.isLearner for found in cluster.listed())
+
+
+@pytest.mark.soak
+@pytest.mark.ours_only
+@pytest.mark.parametrize("unfit", [0, 1])
+def test_a_leader_that_stops_passes_over_a_follower_that_is_unfit(cluster_with, unfit):
+    # A notice holds for an election timeout.
+    cluster = cluster_with(*THREE, election_timeout=5000)
+    leader, followers = cluster.leader(), cluster.followers()
+    cluster_id = leader.ask("Maintenance.Status").header.cluster_id
+
+    def post(body):
+        connection = http.client.HTTPConnection(leader.peer_url.removeprefix("http://"))
+        connection.request("POST", f"{OWN_PROTOCOL}/unfit", json.dumps(body))
+        return connection.getresponse().status
+
+    notice = {"member": followers[unfit].id}
+    bodies = [{}, {"clusterID": 1, "notice": {"member": followers[1 - unfit].id}}, {"clusterID": cluster_id, "notice": notice}]
+    assert [post(body) for body in bodies] == [400, 412, 200]
+    leader.stop()
+    assert cluster.leader() is followers[1 - unfit]

@@ -293,7 +293,7 @@ import Testing
         var clock = LeaseClock(heartbeat: 100, election: 1_000, now: 0)
         for now in stride(from: Int64(100), through: 7_000, by: 100) {
             clock.wake(at: now)
-            clock.note(isCutOff: (1_000...5_000).contains(now))
+            clock.note(missesRenewals: (1_000...5_000).contains(now))
             #expect(clock.settled == ((1_000..<6_000).contains(now) ? 1_000 : now))
         }
     }

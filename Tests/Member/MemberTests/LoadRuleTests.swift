@@ -129,22 +129,25 @@ import Testing
         #expect(members[0].answers.count { $0.reply == .failure(.tooManyRequests) } == (isOn ? 90 : 0))
     }
 
-    /// A burst overwrites ten keys with twice the quota.
+    /// A burst overwrites ten keys with four times the quota.
     @Test(arguments: [true, false])
-    func writesThatOutrunTheAutopilotRaiseNoAlarm(isOn: Bool) throws {
-        let arguments = ["--quota-backend-bytes", "2000000", "--autopilot"]
+    func writesThatOutrunTheAutopilotStayUnderTheQuota(isOn: Bool) throws {
+        let arguments = ["--quota-backend-bytes", "4000000", "--autopilot"]
         let member = try SimulatedMember(arguments: arguments, rules: LoadRules(without: isOn ? [] : [.nearQuota]))
         member.actsUnasked = true
         try member.elect()
+        let value = String(repeating: "v", count: 20_000)
+        var peak = 0
         for round in 0..<40 as Range<UInt32> {
             for key in 0..<400 as Range<UInt32> where round == 5 || round == 6 {
-                _ = member.request(.put, Requests.put("k\(key % 10)", Self.value), ticket: round * 400 + key)
+                _ = member.request(.put, Requests.put("k\(key % 10)", value), ticket: round * 400 + key)
             }
             member.tick()
             try member.settle()
+            peak = max(peak, member.core.applier.backend.fileSize)
         }
         #expect(member.answers.count == 800)
-        #expect(member.answers.contains { $0.reply == .failure(.noSpace) } == !isOn)
+        #expect((peak < 4_000_000) == isOn, "\(peak)")
         #expect((member.core.load.times(.nearQuota) > 0) == isOn)
     }
 
