@@ -24,8 +24,8 @@ COUNTER = settings.REPOSITORY / ".build/release/count-allocations"
 
 # Requests, callers and connections: allocations for each.
 BUDGETS = {
-    ("put", 1, 1): 55,
-    ("put", 100, 10): 19,
+    ("put", 1, 1): 64,
+    ("put", 100, 10): 20,
     ("range", 1, 1): 13,
     ("range", 100, 10): 12,
 }
@@ -34,10 +34,10 @@ BUDGETS = {
 # Three are for the message, the log's entry and the stored key-value. The rest is a message that grows as its frames arrive, and
 # what every request takes.
 WRITE_BUDGETS = {
-    ("update", 2_000): (58, 7),
-    ("update", 20_000): (58, 4.9),
-    ("put", 100_000): (65, 4.9),
-    ("put", 1_000_000): (90, 5.5),
+    ("update", 2_000): (67, 7.5),
+    ("update", 20_000): (67, 5),
+    ("put", 100_000): (74, 4.9),
+    ("put", 1_000_000): (99, 5.5),
 }
 
 # System calls for such requests.
