@@ -1,5 +1,4 @@
 import EtcdConsensus
-import EtcdMemberCore
 import EtcdPeerTransport
 import Testing
 
@@ -20,7 +19,7 @@ import Testing
         let read = try #require(LeaseBatch.questions(in: LeaseBatch.request(questions, clusterID: .max).body))
         #expect(read.clusterID == .max && read.questions == questions)
         let outcome = try #require(LeaseBatch.outcome(LeaseBatch.response(answers), of: questions))
-        #expect("\(outcome)" == "\(Errand.Outcome.leases(answers))")
+        #expect("\(outcome)" == "\(ConsensusErrand.Outcome.leases(answers))")
     }
 
     @Test func aResponseThatIsCutAnywhereAnswersNothing() {
