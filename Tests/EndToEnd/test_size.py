@@ -330,7 +330,8 @@ def test_the_applier_does_not_read_uncached_values_for_a_write(cluster_with):
         return so_far() - before
 
     tasks = Path(f"/proc/{member.process.pid}/task").iterdir()
-    shared = [task / "io" for task in tasks if (task / "comm").read_text().startswith(("etcd-member", "etcd-raft", "etcd-log", "NIO-ELT"))]
+    names = ("etcd-member", "etcd-raft", "etcd-log", "NIO-ELT")
+    shared = [task / "io" for task in tasks if (task / "comm").read_text().startswith(names)]
     assert len(shared) >= 3
     read = {name: read_by_shared_threads(make, 20) for name, make in READING_WRITES.items()}
     # Of 20 values. For a moment, the member takes the upper pages of the tree for cached.
